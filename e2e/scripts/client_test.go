@@ -154,6 +154,8 @@ func (n *node) checkServes(f model.Frontend) error {
 	case slices.ContainsFunc(state.VIPs.Find(f.Addr).Relayed, func(r model.Relayed) bool { return r.Frontend == f && r.Refused }):
 		return fmt.Errorf("%s refuses clients of the relay", n.name)
 	case n.kubeProxyAccepts(f, state.VIPs.Find(f.Addr)):
+	case slices.Contains(state.VIPs.Find(f.Addr).AwaitingPod, f):
+		return fmt.Errorf("%s drops new connections, because it has no pod", n.name)
 	case !server.TakesConnections() && !state.VIPs.Find(f.Addr).IsDSRBackend(f):
 		return fmt.Errorf("%s has no backend", n.name)
 	default:

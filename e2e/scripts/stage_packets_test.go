@@ -80,6 +80,8 @@ func (j *packetTrace) enterNode(n *node) error {
 	switch {
 	case slices.ContainsFunc(vip.SourceRanges, excludes), !slices.Contains(n.kernel.table.Open(), f):
 		return fmt.Errorf("%s has the port closed", n.name)
+	case slices.Contains(vip.AwaitingPod, f):
+		return fmt.Errorf("%s drops new connections, because it has no pod", n.name)
 	case slices.ContainsFunc(vip.Relayed, lacksRelay):
 		return fmt.Errorf("%s refuses clients of the relay", n.name)
 	case vip.UsesServiceProxy(f) && n.isTakenByHostPort(f):
@@ -175,8 +177,8 @@ func (j *packetTrace) forward(n *node, vip *model.VIP, key model.Frontend, b mod
 	case there.IsDSRBackend(key.ByAddress()), slices.Contains(host.addresses, addr) && host.choosesItself(key):
 		return j.deliverToServer(host, addr, b.Addr.Port(), true)
 	case unwraps && slices.Contains(host.kernel.table.State().TunnelPeers, n.sourceIP(addr)):
-		if !decap.TakesConnections() { // nftables sets no mark, so IPVS goes by the address
-			return j.balance(host, there, key.ByAddress())
+		if !decap.TakesConnections() {
+			return fmt.Errorf("%s drops new connections, because it has no pod", host.name)
 		}
 		return j.balance(host, there, key.Decap())
 	}

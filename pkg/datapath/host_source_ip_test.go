@@ -1,7 +1,9 @@
 package datapath_test
 
 import (
+	"errors"
 	"fmt"
+	"net"
 	"net/netip"
 	"strings"
 	"testing"
@@ -94,9 +96,20 @@ func TestKernelAPodOutsideThePodCIDRsReachesAPodOfItsOwnNode(t *testing.T) {
 	n.wantSeen(client, []string{"10.2.0.2", "fd02::2"})
 }
 
-// A health check has removed the node's last pod, but the holder still tunnels packets to the node. The node must then
-// use the ordinary virtual service with the VIP's address, which masquerades.
-func TestKernelANodeWithoutOwnBackendsMasqueradesTunnelledConnections(t *testing.T) {
+// wantDropped checks that new connections to both VIPs time out.
+func (n *network) wantDropped(protocol string) {
+	n.t.Helper()
+	for _, vip := range vips {
+		_, seen, err := n.client.AskBriefly(protocol, "", vip, 80)
+		if timeout, _ := errors.AsType[net.Error](err); timeout == nil || !timeout.Timeout() {
+			n.t.Errorf("%s to VIP %s: the backend saw %q, error %v; want a timeout", protocol, vip, seen, err)
+		}
+	}
+}
+
+// The holder tunnels packets to a node that does not know its pod yet. The node's ordinary virtual service would masquerade
+// them.
+func TestKernelTunnelledConnectionsWaitForAPodOfTheNode(t *testing.T) {
 	n := newTunnelNetwork(t)
 	state := n.podState
 	state.Pods = nil
@@ -104,7 +117,27 @@ func TestKernelANodeWithoutOwnBackendsMasqueradesTunnelledConnections(t *testing
 		state.VIPs = state.VIPs.With(model.Serving(vip.VirtualServices[:2]...)...)
 	}
 	n.podNode.apply(state)
-	n.wantSeen(n.client, podGateways)
+	n.wantDropped("tcp")
+	n.podNode.apply(n.podState)
+	n.wantSeen(n.client, clients)
+}
+
+func TestKernelOutsideClientsWaitForALocalPod(t *testing.T) {
+	n := buildHost(t)
+	state := n.state()
+	state.Uplinks = []string{"eth0"}
+	for _, vip := range state.VIPs {
+		vip.AwaitingPod = model.Map(vip.VirtualServices, func(s model.VirtualService) model.Frontend { return s.Frontend })
+	}
+	n.node.apply(state)
+	n.wantDropped("tcp")
+	n.wantDropped("udp")
+	pod := n.holder.Behind("pod1", []string{"10.2.0.1", "fd02::1"}, "10.2.0.2/24", "fd02::2/64")
+	for _, vip := range vips {
+		if _, _, err := pod.Ask("tcp", "", vip, 80); err != nil {
+			t.Errorf("a pod of the node does not reach VIP %s: %v", vip, err)
+		}
+	}
 }
 
 func TestKernelTunnelsWorkBesideAnEarlierRoutingRule(t *testing.T) {

@@ -64,7 +64,9 @@ func (s *applyStep) tableDuringIPVSSync(have []model.Binding) model.NodeState {
 		proxied := slices.Clone(vip.ServiceProxyFrontends)
 		for _, service := range vip.VirtualServices {
 			was, exists := old.VirtualService(service.Frontend)
-			if service.Mark != 0 && len(s.tableContent.VIPs) > 0 && !was.TakesConnections() {
+			// Clients outside the cluster must not be masqueraded while their virtual service gets its first backends.
+			keepsClientIP := exists && service.Mark.IsOutside()
+			if service.Mark != 0 && len(s.tableContent.VIPs) > 0 && !was.TakesConnections() && !keepsClientIP {
 				// This virtual service is selected by a firewall mark, and has no backends in the kernel yet. Leave its
 				// backends out, so that nftables does not mark packets for it. IPVS meanwhile handles the packets with
 				// the virtual service that has the VIP's address.
@@ -81,12 +83,8 @@ func (s *applyStep) tableDuringIPVSSync(have []model.Binding) model.NodeState {
 			}
 		}
 		vip = vip.WithVirtualServices(services)
-		// During a drain, the SYNs for the frontends in DivertedSYNs go to a separate virtual service. Keep that in
-		// place for the frontends that are leaving the list, until IPVS has set the weight of the terminating pods to
-		// 0.
 		if old != nil {
-			both := slices.Concat(vip.DivertedSYNs, old.DivertedSYNs)
-			vip.DivertedSYNs = slices.Compact(model.Sorted(both, model.Frontend.Compare))
+			keepUntilIPVSChanges(vip, old)
 		}
 		vip.ServiceProxyFrontends = model.Sorted(proxied, model.Frontend.Compare)
 		vip.InternalServiceProxyFrontends = slices.DeleteFunc(slices.Clone(vip.InternalServiceProxyFrontends), func(f model.Frontend) bool {
@@ -97,7 +95,22 @@ func (s *applyStep) tableDuringIPVSSync(have []model.Binding) model.NodeState {
 	}
 	state := s.wantedTable(s.obsoleteVIPs)
 	state.VIPs = state.VIPs.With(changing...)
+	if slices.ContainsFunc(changing, func(vip *model.VIP) bool { return len(vip.AwaitingPod) > 0 }) {
+		state.Uplinks = model.Distinct(state.Uplinks, s.tableContent.Uplinks)
+	}
 	return state
+}
+
+// keepUntilIPVSChanges adds to a VIP the rules of its old state that IPVS needs for as long as it has the old backends:
+//   - During a drain, SYNs go to a separate virtual service until the terminating pods have weight 0.
+//   - A client that must not be masqueraded keeps its source IP, or keeps waiting for a pod.
+func keepUntilIPVSChanges(vip, old *model.VIP) {
+	vip.DivertedSYNs = slices.Compact(model.Sorted(slices.Concat(vip.DivertedSYNs, old.DivertedSYNs), model.Frontend.Compare))
+	vip.AwaitingPod = slices.Compact(model.Sorted(slices.Concat(vip.AwaitingPod, old.AwaitingPod), model.Frontend.Compare))
+	kept := slices.DeleteFunc(slices.Clone(old.SNATs), func(snat model.SNAT) bool { return snat.Source != model.FromClient })
+	if len(kept) > 0 {
+		vip.SNATs = slices.Compact(model.Sorted(append(kept, vip.SNATs...), model.SNAT.Compare))
+	}
 }
 
 // wantedTable returns the content of the nftables table for the wanted state, and adds the VIPs in the list leaving,

@@ -83,3 +83,45 @@ func TestSYNsAreDivertedUntilTheTerminatingPodHasLostItsWeight(t *testing.T) {
 		t.Errorf("the SYNs of %v are still diverted", diverted)
 	}
 }
+
+// nftables is written before IPVS, which would masquerade the new connections to its old backends meanwhile.
+func TestOutsideClientsAreNotMasqueradedWhileIPVSChanges(t *testing.T) {
+	first, second := virtualService(vip4, 80, "10.244.1.2:8080"), virtualService(vip4, 80, "10.244.2.2:8080")
+	port, none := first.Frontend, virtualService(vip4, 80)
+	outside := func(s model.VirtualService) model.VirtualService {
+		s.Frontend = port.Outside()
+		return s
+	}
+	local, awaiting := withServices(holderState(), first), withServices(holderState(), first)
+	local.VIPs[0].SNATs = []model.SNAT{{VIP: port.Addr, Proto: port.Proto, Backend: first.Backends[0].Addr, Source: model.FromClient}}
+	awaiting.VIPs[0].AwaitingPod, awaiting.Uplinks = []model.Frontend{port}, []string{"eth0"}
+	for name, test := range map[string]struct {
+		from, to model.NodeState
+		isSafe   func(model.NodeState) bool
+	}{
+		"a local pod leaves": {local, withServices(holderState(), second), func(s model.NodeState) bool { return len(s.VIPs[0].SNATs) > 0 }},
+		"a local pod arrives": {awaiting, withServices(holderState(), second), func(s model.NodeState) bool {
+			return len(s.VIPs[0].AwaitingPod) > 0 && len(s.Uplinks) > 0
+		}},
+		"the first pod starts": {withServices(holderState(), none, outside(none)), withServices(holderState(), second, outside(second)),
+			func(s model.NodeState) bool {
+				marked, _ := s.VIPs[0].VirtualService(port.Outside())
+				return marked.TakesConnections()
+			}},
+	} {
+		f := NewFakeKernel(nftables.NewFake())
+		d := f.NewDatapath()
+		apply(t, d, test.from)
+		duringChange := f.Table.State()
+		f.Table.Refuse(func(next model.NodeState) error {
+			if service, _, _ := f.IPVS.VirtualService(port); !service.Equal(second) {
+				duringChange = next
+			}
+			return nil
+		})
+		apply(t, d, test.to)
+		if !test.isSafe(duringChange) {
+			t.Errorf("%s: while IPVS changes, the table has %+v", name, *duringChange.VIPs[0])
+		}
+	}
+}

@@ -85,3 +85,14 @@ func TestThePlannerFollowsRoutesAndGatewayVIPs(t *testing.T) {
 	snapshot.VIPs = append(slices.Clone(snapshot.VIPs), plainVIP("10.97.0.254"))
 	expect("10.97.0.9")
 }
+
+func TestOnlyCiliumKeepsUDPFromTheNodePorts(t *testing.T) {
+	for cilium, want := range map[model.Cilium]bool{{}: false, {IPsec: true}: false, {ReplacesKubeProxy: true}: true, {Unread: true}: true} {
+		state := Node(Snapshot{
+			NodeSettings: NodeSettings{Node: "n1", Cilium: cilium}, VIPs: []*v1alpha1.VIP{vip("10.87.2.10", web())}, Slices: noEndpoints,
+		}).State
+		if state.AvoidsUDPNodePorts != want {
+			t.Errorf("with %+v, UDP avoids the NodePorts: %t", cilium, state.AvoidsUDPNodePorts)
+		}
+	}
+}

@@ -58,7 +58,7 @@ func (t *vipStateTable) yieldBGPVIPs(yield func(routing.Row) bool) {
 }
 
 // planBGPRoutes decides for which BGP VIPs this node accepts traffic. It stores the decision in the field bgpRoute of
-// each VIP, and in s.servedBGPVIPNames.
+// each VIP, and in s.servedBGPVIPNames and s.aggregatedVIPNames.
 func (s *Speaker) planBGPRoutes(now time.Time) {
 	if !s.bgpAnnouncer.Enabled() {
 		return
@@ -75,13 +75,16 @@ func (s *Speaker) planBGPRoutes(now time.Time) {
 	s.requeueAfter(s.bgpAnnouncer.Plan(routing.Input{
 		Nodes: s.nodes.all, Interfaces: s.localNetwork.interfacesWithCarrier, Own: s.localNetwork.nodeAddresses, Changed: changed,
 	}, now))
-	if !t.anyRowChanged(func(was, now *vipStateRow) bool { return was.bgpRoute.Served != now.bgpRoute.Served }) {
+	if !t.anyRowChanged(func(was, now *vipStateRow) bool {
+		return was.bgpRoute.Served != now.bgpRoute.Served || was.bgpRoute.Aggregated != now.bgpRoute.Aggregated
+	}) {
 		return
 	}
-	s.servedBGPVIPNames = map[string]bool{}
+	s.servedBGPVIPNames, s.aggregatedVIPNames = map[string]bool{}, map[string]bool{}
 	for _, r := range t.oldAndNewRows() {
 		if r.bgpRoute.Served {
 			s.servedBGPVIPNames[r.vip.Name] = true
+			s.aggregatedVIPNames[r.vip.Name] = r.bgpRoute.Aggregated
 		}
 	}
 }

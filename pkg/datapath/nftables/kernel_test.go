@@ -97,7 +97,8 @@ func TestKernelCompiledRulesAreThoseOfTheTexts(t *testing.T) {
 		t.Fatal(err)
 	}
 	compiled := regexp.MustCompile(` \(rules \w+\)|\n\tcomment .*|\n\t\telements = \{[^}]*\}`).ReplaceAllString(ruleset(t), "")
-	compiled = withoutPortRangeChanges(compiled)
+	mainTable, outsideTable, _ := strings.Cut(compiled, "table inet "+OutsideTable)
+	compiled = withoutPortRangeChanges(mainTable) + "table inet " + OutsideTable + outsideTable
 	nft(t, "flush ruleset")
 	for _, l := range []*tableLayout{mainLayout, outsideLayout} {
 		var includes []string // load all files in one run of nft, because they share variables

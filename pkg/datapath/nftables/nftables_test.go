@@ -129,7 +129,7 @@ func TestSyncWritesTheSets(t *testing.T) {
 		"untracked6 fd00::100 6 80", "part dsr-notrack", "part base", "part source-ranges", "part hooks",
 		"onesided4 10.0.0.100 17 53", "onesided4 10.0.0.100 6 80", "onesided6 fd00::100 6 80",
 		"segments 2 0 : size 1420", "segments 10 0 : size 1350", "fitting 4.216.0.0", "fitting 4.224.0.0",
-		"podlinks cali1", "pods4 10.244.1.2", "pods6 fd00:1::2",
+		"podless6 fd00::100 6 80", "podlinks cali1", "pods4 10.244.1.2", "pods6 fd00:1::2",
 		"quoted4 10.0.0.100 : 10.0.0.100", "quoted6 fd00::100 : fd00::100",
 		"received4 10.0.0.100 6 80", "received6 fd00::100 6 80",
 		"restricted4 10.0.0.100 6 80", "restricted6 fd00::100 6 80",

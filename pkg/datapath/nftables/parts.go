@@ -16,6 +16,8 @@ var optionalRuleFiles = []struct {
 	elements func([]setElement, model.Shared) []setElement
 }{
 	{"port-reuse", func(s model.NodeState) bool { return len(s.VIPs) > 0 && !s.ShortTimeouts }, nil},
+	{"udp-nodeports", func(s model.NodeState) bool { return len(s.VIPs) > 0 && s.AvoidsUDPNodePorts }, nil},
+	{"await-pod", anyVIP(func(vip *model.VIP) bool { return len(vip.AwaitingPod) > 0 }), nil},
 	{"source-ranges", anyVIP(func(vip *model.VIP) bool { return len(vip.SourceRanges) > 0 }), nil},
 	{portRangesPart, func(s model.NodeState) bool { return s.UsesPortRanges }, nil},
 	{"tunnels", hasTunnels, appendTunnelSizes},

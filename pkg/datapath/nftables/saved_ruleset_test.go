@@ -27,13 +27,14 @@ func allForwardings() model.NodeState {
 	links := []string{"br0", "eth0"}
 	_, errIPsec := os.Stat("/proc/sys/net/core/xfrm_acq_expires")
 	s.ForwardGuards = []model.ForwardGuard{{From: links, To: links, Bridges: links[:1], AllowsIPsec: errIPsec == nil}, {IPv6: true, From: links, To: links}}
+	s.AvoidsUDPNodePorts = true
 	s.TunnelPeers = addrs("10.0.0.1", "fd00::1")
 	s.PodSourceIPs = map[netip.Addr]netip.Addr{s.Pods[0]: s.TunnelPeers[0], s.Pods[1]: s.TunnelPeers[1]}
 	for i, addr := range addrs("10.0.0.101", "fd00::101") {
 		tcp, udp := model.Frontend{Addr: addr, Port: 80, Proto: model.TCP}, model.Frontend{Addr: addr, Port: 53, Proto: model.UDP}
 		s.VIPs = s.VIPs.With(&model.VIP{
 			Addr: addr, Exposed: true, VirtualServices: virtualServices(model.Direct, tcp, tcp.Outside(), tcp.Decap(), tcp.ForSYNs()),
-			DivertedSYNs: []model.Frontend{tcp},
+			DivertedSYNs: []model.Frontend{tcp}, AwaitingPod: []model.Frontend{tcp},
 			// tcp is still in IPVS too, as during a handover
 			ServiceProxyFrontends: model.Sorted([]model.Frontend{tcp, udp}, model.Frontend.Compare),
 			DeniedLocally:         []model.Frontend{tcp}, Relayed: []model.Relayed{{Frontend: tcp, ProxyProtocol: 1}},
@@ -44,6 +45,7 @@ func allForwardings() model.NodeState {
 		})
 		dsr := s.VIPs.Find(addr)
 		dsr.ForwardsByDSR = true
+		dsr.VirtualServices = append(dsr.VirtualServices, virtualServices(model.Tunnel, model.Frontend{Addr: addr, Port: 81, Proto: model.TCP}.Outside())...)
 		dsr.DSRBackends = []model.DSRBackend{{Frontend: model.Frontend{Addr: addr, Port: 443, Proto: model.TCP}, BlocksLocalClients: true}}
 		dsr.VirtualServices[0].Backends = []model.Backend{{Addr: netip.AddrPortFrom(s.TunnelPeers[i], 80), Weight: 1, Forwarding: model.Direct}}
 		s.Untracked = append(slices.Clone(s.Untracked), tcp)

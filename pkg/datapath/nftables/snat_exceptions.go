@@ -46,6 +46,23 @@ func appendSNATs(elements []setElement, vip *model.VIP) []setElement {
 	return elements
 }
 
+// appendAwaitedPods adds the frontends whose new connections from outside the cluster are dropped, because IPVS would
+// masquerade them although the pods must see the client.
+func appendAwaitedPods(elements []setElement, vip *model.VIP) []setElement {
+	for _, f := range vip.AwaitingPod {
+		elements = append(elements, frontendElement(f, awaiting4, awaiting6))
+	}
+	for _, service := range vip.VirtualServices {
+		if !service.Mark.IsOutside() {
+			continue
+		}
+		if local, _ := vip.MarkedService(service.ByAddress(), model.Mark.IsDecap); !local.TakesConnections() {
+			elements = append(elements, frontendElement(service.Frontend, podless4, podless6))
+		}
+	}
+	return elements
+}
+
 // RecordTakeovers records the VIPs that this node takes over, with the addresses of their previous holders. A previous
 // holder may still have the VIP as a local address, so a backend on that node could not reply to a connection that is
 // SNATed to the VIP: the reply would never leave the node. For four seconds, new connections to these backends
