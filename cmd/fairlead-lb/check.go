@@ -49,9 +49,7 @@ On a listed host, the programs, users and permissions of the file's commands are
 				return nil
 			}
 			fmt.Fprintln(w)
-			if len(content.ControlPlane) > 0 {
-				content.SetControlPlaneScheduler(setup.SchedulerWithoutMaglev())
-			}
+			content.ReplaceDefaultScheduler(setup.SchedulerWithoutMaglev)
 			findings := setup.Survey(cmd.Context(), config.host(), setup.File{
 				VIPs: content.VIPs, Needs: content.Needs(), Schedulers: content.Schedulers(), DSRPackets: content.DSRPackets(),
 			})

@@ -131,7 +131,7 @@ func serve(ctx context.Context, config Config) error {
 	if err := b.inheritBoundVIPs(ctx); err != nil {
 		return err
 	}
-	b.chooseControlPlaneScheduler(content)
+	b.chooseScheduler(content)
 	b.applyFile(content)
 	return b.run(ctx, config, registry, reload)
 }
@@ -153,7 +153,7 @@ func (b *balancer) reload(ctx context.Context, content *standalone.Content) erro
 	if err := b.layers.Provide(ctx, content.Needs()); err != nil {
 		return err
 	}
-	b.chooseControlPlaneScheduler(content)
+	b.chooseScheduler(content)
 	if err := setup.RequireModules(content.AddedModules(b.file.Load(), b.own)); err != nil {
 		return err
 	}
@@ -175,16 +175,12 @@ func (b *balancer) applyFile(content *standalone.Content) {
 	}
 }
 
-// chooseControlPlaneScheduler switches the control plane VIPs to another IPVS scheduler if the kernel does not have the
-// default one (ip_vs_mh).
-func (b *balancer) chooseControlPlaneScheduler(content *standalone.Content) {
-	if len(content.ControlPlane) == 0 {
-		return
-	}
-	if scheduler := v1alpha1.Scheduler(b.layers.MissingModule().Instead); scheduler != "" {
-		b.logger.Info("Kernel module ip_vs_mh is missing, so connections to the control plane will break when the control plane VIP moves to "+
-			"another host", "scheduler", scheduler)
-		content.SetControlPlaneScheduler(scheduler)
+// chooseScheduler gives the frontends without a scheduler another one if the kernel does not have the default (ip_vs_mh).
+func (b *balancer) chooseScheduler(content *standalone.Content) {
+	scheduler := content.ReplaceDefaultScheduler(func() v1alpha1.Scheduler { return v1alpha1.Scheduler(b.layers.MissingModule().Instead) })
+	if scheduler != "" {
+		b.logger.Info("Kernel module ip_vs_mh is missing, so frontends without a scheduler use another one. Their connections break when a VIP moves",
+			"scheduler", scheduler)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/fairlead/fairlead/pkg/datapath/netif"
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 // After the command data-network, nodes have a second interface for VIPs and the routes to pods. The LAN is then
@@ -46,11 +47,14 @@ func (n *node) isLinkUpTo(addr netip.Addr) bool {
 }
 
 func (n *node) links() []netif.Interface {
-	if !n.twoNetworks {
-		return []netif.Interface{n.link()}
+	links := []netif.Interface{n.link()}
+	if n.twoNetworks {
+		links = append(links, netif.Interface{Name: dataInterface, Up: !slices.Contains(n.cuts, "data-carrier"), MAC: n.link().MAC, Prefixes: dataNetworks})
 	}
-	data := netif.Interface{Name: dataInterface, Up: !slices.Contains(n.cuts, "data-carrier"), MAC: n.link().MAC, Prefixes: dataNetworks}
-	return []netif.Interface{n.link(), data}
+	if n.proxyUsesIPVS {
+		links = append(links, netif.Interface{Name: model.KubeProxyDevice})
+	}
+	return links
 }
 
 // gatewayTo returns the next hop to a pod. On the data network it is the end of a tunnel, as with flannel.

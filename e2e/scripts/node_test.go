@@ -50,6 +50,7 @@ type node struct {
 	arpSent        arpMeter
 
 	backendsHang      bool         // its pods and servers do not answer
+	proxyUsesIPVS     bool         // the node has the device of kube-proxy in ipvs mode
 	noPolicyLoop      bool         // the kernel refuses the devices of the policy loop
 	unlistedAddresses []netip.Addr // its addresses that the Node lacks
 	hostPorts         []model.Frontend

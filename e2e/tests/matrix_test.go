@@ -15,6 +15,7 @@ import (
 
 	"github.com/fairlead/fairlead/e2e/cluster"
 	"github.com/fairlead/fairlead/e2e/scenario"
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
 // labVariant is a lab with a certain placement, mode of kube-proxy and choice of address
@@ -34,7 +35,8 @@ const matrixFile = "FAIRLEAD_MATRIX"
 
 func TestMatrix(t *testing.T) {
 	s, ctx := connect(t)
-	s.TemporaryPool(t)
+	// With the default mode, a kube-proxy that deletes IPVS services would take the Service over, and end the repairs.
+	s.TemporaryPool(t, func(spec *v1alpha1.VIPPoolSpec) { spec.Forwarding = v1alpha1.ForwardMasquerade })
 	c := newLabVariant(t, s)
 	foreign := addForeignState(t, c)
 	t.Run("every client reaches every port", c.checkClients)

@@ -270,9 +270,9 @@ func TestAKernelWithout(t *testing.T) {
 		t.Skip("needs a lab whose kernel lacks a module: run make test-lab NAME=lacking")
 	}
 	s, ctx := connect(t)
-	advice, follow := "ServiceProxy", byServiceProxy
+	advice, fallback := "ServiceProxy", v1alpha1.FallbackNoIPVS
 	if module == "ip_vs_mh" {
-		advice, follow = "wrr", func(spec *v1alpha1.VIPPoolSpec) { spec.Scheduler = "wrr" }
+		advice, fallback = "wrr", v1alpha1.FallbackNoMaglev
 	}
 	pool := s.TemporaryPool(t, byServiceProxy)
 	addresses := delegatedService(t, s, "lacking")
@@ -285,7 +285,7 @@ func TestAKernelWithout(t *testing.T) {
 	node, _ := failHolder(t, s, cluster.PowerOff, addresses[0])
 	must(t, s.Fault(ctx, cluster.Heal, node))
 
-	must(t, s.ChangePool(ctx, pool, func(spec *v1alpha1.VIPPoolSpec) { spec.Forwarding = "" }))
+	must(t, s.ChangePool(ctx, pool, func(spec *v1alpha1.VIPPoolSpec) { spec.Forwarding, spec.Scheduler = "", "mh" }))
 	must(t, scenario.Until(withTimeout(ctx, t), func() error {
 		vip, err := s.VIP(ctx, addresses[0])
 		if err != nil {
@@ -293,6 +293,11 @@ func TestAKernelWithout(t *testing.T) {
 		}
 		return checkCondition(vip.Status.Conditions, v1alpha1.VIPHeld, []string{"False NoCandidate", "IPVS", advice})
 	}))
-	must(t, s.ChangePool(ctx, pool, follow))
+	must(t, s.ChangePool(ctx, pool, func(spec *v1alpha1.VIPPoolSpec) { spec.Scheduler = "" }))
 	answers()
+	vip, err := s.VIP(ctx, addresses[0])
+	must(t, err)
+	if got := vip.Spec.Frontends[0].Fallback; got != fallback {
+		t.Errorf("with default settings the fallback is %q, want %q", got, fallback)
+	}
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -293,7 +294,7 @@ func TestForeignSysctlChangesAreReverted(t *testing.T) {
 		}
 		sysctls.changedByOthers = []string{"net.ipv4.conf.veth-fl-in.rp_filter", "net.ipv4.vs.conntrack"}
 		repairs, err := d.RepairSysctls()
-		if want := (Repairs{LayerSysctls: {Count: 1, Example: "net.ipv4.vs.conntrack"}}); !maps.Equal(
+		if want := (Repairs{LayerSysctls: {Count: 1, Example: "net.ipv4.vs.conntrack"}}); !reflect.DeepEqual(
 			repairs,
 			want,
 		) ||

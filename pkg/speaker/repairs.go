@@ -10,6 +10,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/fairlead/fairlead/pkg/datapath"
+	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/model/reason"
 	"github.com/fairlead/fairlead/pkg/speaker/problems"
 )
@@ -39,13 +40,13 @@ type kernelDriftReporter struct {
 
 	mu                   sync.Mutex
 	lastEventTimeByLayer map[datapath.Layer]time.Time
-	// lastKubeProxyInterferenceAt is when the speaker last undid a change to IPVS that kube-proxy probably made.
-	lastKubeProxyInterferenceAt time.Time
+	deletions            kubeProxyDeletions
 }
 
 func newKernelDriftReporter(config Config, listNodes func() []*corev1.Node, nodeProblems *problems.List) *kernelDriftReporter {
 	return &kernelDriftReporter{
 		config: config, listNodes: listNodes, nodeProblems: nodeProblems, lastEventTimeByLayer: map[datapath.Layer]time.Time{},
+		deletions: kubeProxyDeletions{byFrontend: map[model.Frontend]deletionCount{}},
 	}
 }
 
@@ -61,7 +62,9 @@ func (r *kernelDriftReporter) reportCorrectedDrift(ctx context.Context, repairs 
 			Info("Repaired kernel state that another program changed", "layer", layer,
 				"repairs", repair.Count, "first", repair.Example, "remedy", found.Sentence)
 		if found == reason.RepairedBesideKubeProxy {
-			r.reportKubeProxyInterference()
+			r.mu.Lock()
+			r.deletions.record(repair.Recreated)
+			r.mu.Unlock()
 		}
 		if r.rateLimitAllowsEvent(layer) {
 			r.config.Recorder.Event(r.localNode(), corev1.EventTypeWarning, found.Code, "node "+r.config.Node+": "+found.Sentence)
@@ -71,21 +74,20 @@ func (r *kernelDriftReporter) reportCorrectedDrift(ctx context.Context, repairs 
 
 const kubeProxyProblemKey = "kube-proxy"
 
-func (r *kernelDriftReporter) reportKubeProxyInterference() {
+// reportKubeProxyDeletions updates the node's warning that kube-proxy deletes IPVS services that VIPs need. It returns the
+// value for Info.DeletedByKubeProxy.
+func (r *kernelDriftReporter) reportKubeProxyDeletions(rows []*vipStateRow) []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.lastKubeProxyInterferenceAt = time.Now()
-	r.nodeProblems.Set(kubeProxyProblemKey, reason.Problem{Finding: reason.DamagedByKubeProxy.For()})
-}
-
-// clearKubeProxyInterferenceIfOld removes the node's warning that kube-proxy changes the speaker's IPVS services. It
-// does so only if no such change was seen during the last reason.DamageCountsFor.
-func (r *kernelDriftReporter) clearKubeProxyInterferenceIfOld() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if time.Since(r.lastKubeProxyInterferenceAt) >= reason.DamageCountsFor {
-		r.nodeProblems.Clear(kubeProxyProblemKey)
+	if len(r.deletions.byFrontend) > 0 {
+		r.deletions.forgetHarmless(rows)
 	}
+	if len(r.deletions.byFrontend) == 0 {
+		r.nodeProblems.Clear(kubeProxyProblemKey)
+		return nil
+	}
+	r.nodeProblems.Set(kubeProxyProblemKey, reason.Problem{Finding: reason.DamagedByKubeProxy.For()})
+	return r.deletions.confirmed()
 }
 
 // rateLimitAllowsEvent reports whether an event may be emitted about the given kind of kernel state, such as IPVS or

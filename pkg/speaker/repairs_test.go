@@ -15,6 +15,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/datapath"
 	"github.com/fairlead/fairlead/pkg/datapath/netif"
 	"github.com/fairlead/fairlead/pkg/datapath/nftables"
@@ -62,12 +63,44 @@ func TestEveryRepairIsCountedAndEventsAreRateLimited(t *testing.T) {
 			t.Errorf("a minute later, beside kube-proxy in ipvs mode, events are %q",
 				recorder.events)
 		}
-		for _, want := range []int{1, 0} {
-			time.Sleep(reason.DamageCountsFor / 2)
-			b.clearKubeProxyInterferenceIfOld()
-			if got := b.nodeProblems.All(); len(got) != want {
-				t.Errorf("%s after the damage the problems are %v, want %d", time.Since(b.lastKubeProxyInterferenceAt), got, want)
+	})
+}
+
+func TestDeletedAddressesArePublishedOnlyAfterRepeatedDeletions(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newKernelDriftReporter(Config{
+			Recorder: &nodeRecorder{}, Metrics: NewMetrics(prometheus.NewRegistry()),
+			Kernel: datapath.Kernel{Addresses: netif.NewFake(netif.Interface{Name: model.KubeProxyDevice})},
+		}, func() []*corev1.Node { return nil }, problems.NewList(func() {}))
+		var rows []*vipStateRow
+		var frontends []model.Frontend
+		for _, text := range []string{"192.0.2.1", "192.0.2.2", "192.0.2.3"} {
+			addr := netip.MustParseAddr(text)
+			rows = append(rows, &vipStateRow{addr: addr, vip: &v1alpha1.VIP{Spec: v1alpha1.VIPSpec{Frontends: []v1alpha1.Frontend{{Port: 80}}}}})
+			frontends = append(frontends, model.Frontend{Addr: addr, Port: 80})
+		}
+		for _, step := range []struct {
+			pause     time.Duration
+			deleted   []model.Frontend
+			published string
+			problems  int
+		}{
+			{0, frontends[:2], "", 1},
+			{0, frontends[:2], "", 1}, // a retry
+			{time.Minute, frontends[:1], "", 1},
+			{time.Minute, frontends[:1], "192.0.2.1-192.0.2.2", 1},
+			{reason.DamageCountsFor, nil, "", 0},
+			{0, frontends[:1], "", 1},
+		} {
+			time.Sleep(step.pause)
+			b.reportCorrectedDrift(t.Context(), datapath.Repairs{datapath.LayerIPVS: {Count: 1, Recreated: step.deleted}})
+			if got := strings.Join(b.reportKubeProxyDeletions(rows), " "); got != step.published || len(b.nodeProblems.All()) != step.problems {
+				t.Errorf("%+v: got %q and the problems %v", step, got, b.nodeProblems.All())
 			}
+		}
+		rows[0].vip.Spec.Frontends[0].Forwarding = v1alpha1.ForwardServiceProxy
+		if b.reportKubeProxyDeletions(rows); len(b.nodeProblems.All()) > 0 {
+			t.Errorf("after the switch to ServiceProxy the problems are %v", b.nodeProblems.All())
 		}
 	})
 }

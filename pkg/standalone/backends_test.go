@@ -8,6 +8,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/config/lbyaml"
 	"github.com/fairlead/fairlead/pkg/election/leaseless"
 	"github.com/fairlead/fairlead/pkg/model"
@@ -86,14 +87,14 @@ func TestOnlyAFailingHolderIsAProblem(t *testing.T) {
 	}
 }
 
-func TestOnlyTheControlPlaneGetsAnotherScheduler(t *testing.T) {
+func TestOnlyFrontendsWithoutASchedulerGetAnother(t *testing.T) {
 	file, err := parse("lb.yaml", []byte("hosts: [192.0.2.1]\ncontrolPlane: [192.0.2.10]\n"+
-		"vips: [{address: 192.0.2.11, frontends: [{port: 80, backends: {kind: Nodes}}]}]"))
+		"vips: [{address: 192.0.2.11, frontends: [{port: 80, backends: {kind: Nodes}}, {port: 81, scheduler: sh, backends: {kind: Nodes}}]}]"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	file.SetControlPlaneScheduler("wrr")
-	if diff := cmp.Diff([]string{"mh", "wrr"}, file.Schedulers()); diff != "" {
+	file.ReplaceDefaultScheduler(func() v1alpha1.Scheduler { return "wrr" })
+	if diff := cmp.Diff([]string{"sh", "wrr"}, file.Schedulers()); diff != "" {
 		t.Error(diff)
 	}
 }

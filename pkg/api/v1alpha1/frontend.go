@@ -49,6 +49,10 @@ type Frontend struct {
 	// forwarding of packets to the backends, as in the pool.
 	// +optional
 	Forwarding Forwarding `json:"forwarding,omitempty"`
+	// fallback is set if the controller has replaced a default that cannot work. With KubeProxyIPVS (kube-proxy deleted
+	// the IPVS services) and NoIPVS, it has chosen the forwarding. With NoMaglev, it has chosen the scheduler.
+	// +optional
+	Fallback Fallback `json:"fallback,omitempty"`
 	// internalTraffic is ServiceProxy if the pool sets it and the Service supports it.
 	// +optional
 	InternalTraffic InternalTraffic `json:"internalTraffic,omitempty"`
@@ -82,6 +86,17 @@ type Frontend struct {
 	// +optional
 	Egress *Egress `json:"egress,omitempty"`
 }
+
+// Fallback is the cause for which the controller has replaced a default setting of a frontend.
+// +kubebuilder:validation:Enum=KubeProxyIPVS;NoIPVS;NoMaglev
+type Fallback string
+
+// The values of Fallback.
+const (
+	FallbackKubeProxyIPVS Fallback = "KubeProxyIPVS"
+	FallbackNoIPVS        Fallback = "NoIPVS"
+	FallbackNoMaglev      Fallback = "NoMaglev"
+)
 
 // Share lists the conditions under which a Service shares its addresses. Two Services can share an
 // address if both have the same key and the same backends value, and each allows the namespace of

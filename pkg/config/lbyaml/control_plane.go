@@ -3,7 +3,6 @@ package lbyaml
 import (
 	"fmt"
 	"net/netip"
-	"slices"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
@@ -58,17 +57,5 @@ func apiServerFrontend(port int32) v1alpha1.Frontend {
 			IntervalSeconds: 1, TimeoutSeconds: 2, Rise: 1, Fall: 2,
 			RemoveAfterSeconds: &removeAfter,
 		},
-	}
-}
-
-// SetControlPlaneScheduler sets the IPVS scheduler of the "controlPlane" VIPs, for which lb.yaml has no such field.
-func (f *HostFile) SetControlPlaneScheduler(scheduler v1alpha1.Scheduler) {
-	for _, vip := range f.VIPs {
-		if !slices.Contains(f.ControlPlane, vip.Name) {
-			continue
-		}
-		for i := range vip.Spec.Frontends {
-			vip.Spec.Frontends[i].Scheduler = scheduler
-		}
 	}
 }

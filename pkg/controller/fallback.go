@@ -1,0 +1,168 @@
+package controller
+
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/compat"
+	"github.com/fairlead/fairlead/pkg/model/iprange"
+)
+
+// This file replaces a default forwarding mode or scheduler that cannot work on this cluster. It never replaces or drops
+// a setting that somebody has chosen.
+//
+// The symptom ends with the replacement, so the frontends record its cause in the field fallback. The replacement lasts
+// as long as that cause.
+
+// replaceUnworkableDefaults changes the requester's frontends in spec, and returns a warning if they cannot work.
+// `stored` are its frontends before this reconcile. `pool` may be nil.
+func (c *Controller) replaceUnworkableDefaults(
+	contribution vipContribution, spec *v1alpha1.VIPSpec, addr netip.Addr, pool *v1alpha1.VIPPool, stored []v1alpha1.Frontend,
+) (warnings []string) {
+	before := firstWithFallback(stored)
+	// A Service that joins an address follows the others at once.
+	recorded := cmp.Or(before.Fallback, firstWithFallback(spec.Frontends).Fallback)
+	facts := cmp.Or(c.nodeNetworkCache.reportedIPVSFacts.Load(), &ipvsFacts{})
+	kernels := facts.kernelsOf(spec.NodeSelector)
+	isBalanced := func(f v1alpha1.Frontend) bool { return contribution.ownsFrontend(f) && !f.IsDelegated() }
+	if cause := facts.whyIPVSFails(addr, kernels, recorded); cause != "" && slices.ContainsFunc(spec.Frontends, isBalanced) {
+		obstacle := c.whyCannotFallBackToServiceProxy(contribution, spec.Frontends, addr, pool, before.IsDelegated())
+		if obstacle == "" {
+			contribution.fallBackToServiceProxy(spec.Frontends, cause)
+			return nil
+		}
+		// Without IPVS no node announces the VIP, and its status says why.
+		if facts.deletedByKubeProxy.Contains(addr) {
+			warnings = []string{"connections keep failing, because kube-proxy in ipvs mode deletes Fairlead's IPVS services. " +
+				"Add the pool to kube-proxy's ipvs.excludeCIDRs, and set its nodePortAddresses to [primary]. " +
+				"Fairlead does not switch to forwarding mode ServiceProxy, because " + obstacle}
+		}
+	}
+	if scheduler := facts.schedulerWithoutMaglev(kernels, before); scheduler != "" {
+		contribution.fallBackToScheduler(spec.Frontends, scheduler)
+	}
+	return warnings
+}
+
+// firstWithFallback returns the first frontend that has a fallback, or the zero value.
+func firstWithFallback(frontends []v1alpha1.Frontend) v1alpha1.Frontend {
+	if at := slices.IndexFunc(frontends, func(f v1alpha1.Frontend) bool { return f.Fallback != "" }); at >= 0 {
+		return frontends[at]
+	}
+	return v1alpha1.Frontend{}
+}
+
+func (v vipContribution) fallBackToServiceProxy(frontends []v1alpha1.Frontend, cause v1alpha1.Fallback) {
+	for i := range frontends {
+		if f := &frontends[i]; v.ownsFrontend(*f) {
+			f.Forwarding, f.Fallback = v1alpha1.ForwardServiceProxy, cause
+			dropIPVSSettings(f) // only backends of kind Pods are left
+		}
+	}
+}
+
+// fallBackToScheduler sets the scheduler of the frontends that have none, unless they would lose the client's IP.
+func (v vipContribution) fallBackToScheduler(frontends []v1alpha1.Frontend, scheduler v1alpha1.Scheduler) {
+	losesClientIP := func(f *v1alpha1.Frontend) bool { return compat.Of(f).Incompatibility(compat.Transparent).Found() }
+	for i, f := range frontends {
+		if !v.ownsFrontend(f) || f.Scheduler != "" || f.IsDelegated() {
+			continue
+		}
+		f.Scheduler, f.Fallback = scheduler, v1alpha1.FallbackNoMaglev
+		if !losesClientIP(&f) || losesClientIP(&frontends[i]) {
+			frontends[i] = f
+		}
+	}
+}
+
+// whyCannotFallBackToServiceProxy explains what the requester would lose with the forwarding mode ServiceProxy, or
+// returns "". `hasSwitched` is true if it already has that mode as a fallback.
+func (c *Controller) whyCannotFallBackToServiceProxy(
+	contribution vipContribution, frontends []v1alpha1.Frontend, addr netip.Addr, pool *v1alpha1.VIPPool, hasSwitched bool,
+) string {
+	others, own := partition(frontends, contribution.ownsFrontend)
+	requested := contribution.frontendsForFamily(corev1.IPFamily(iprange.FamilyOf(addr)))
+	// withPoolSettings has ignored a request for ServiceProxy if the pool does not allow it.
+	requestsMode := func(f v1alpha1.Frontend) bool { return f.Forwarding != "" && !f.IsDelegated() }
+	hasRanges := slices.ContainsFunc(own, func(f v1alpha1.Frontend) bool { return len(f.ClientRanges()) > 0 })
+	// kube-proxy in ipvs mode serves all ports of an address or none. A Service that joins later must not undo the switch.
+	// The frontend of another Service does not show where its mode and its source ranges come from, so both count.
+	needsIPVS := func(f v1alpha1.Frontend) bool {
+		return !hasSwitched && !f.IsDelegated() && (f.Forwarding != "" || len(f.ClientRanges()) > 0 || whyFrontendNeedsIPVS(f) != "")
+	}
+	switch {
+	case pool == nil:
+		return "the address is not in any VIPPool"
+	case pool.Spec.UntrustedTenants:
+		return "the pool has spec.untrustedTenants"
+	case pool.Spec.Forwarding != "" || slices.ContainsFunc(requested, requestsMode):
+		return "the pool or the Service sets another mode"
+	case hasRanges && contribution.hasLegacySourceRanges, c.whyCiliumMayIgnoreSourceRanges(contribution, own) != "":
+		return "the service proxy might ignore the Service's source ranges"
+	}
+	for _, f := range own {
+		if why := whyFrontendNeedsIPVS(f); why != "" {
+			return why
+		}
+	}
+	switch {
+	case len(own) < len(requested):
+		return "not all of the Service's ports are served"
+	case slices.ContainsFunc(others, needsIPVS):
+		return "another Service on this address needs IPVS"
+	}
+	return ""
+}
+
+// whyFrontendNeedsIPVS names a setting of a frontend that the forwarding mode ServiceProxy does not support, or returns "".
+func whyFrontendNeedsIPVS(f v1alpha1.Frontend) string {
+	if f.Forwarding == v1alpha1.ForwardTransparent && f.ExternalTrafficPolicy != corev1.ServiceExternalTrafficPolicyLocal {
+		return "the pods would no longer see the client's IP"
+	}
+	if viprequest.IsClosed(f) {
+		return "the service proxy might open a closed port"
+	}
+	if f.Fallback == v1alpha1.FallbackNoMaglev {
+		f.Scheduler = ""
+	}
+	if names := dropIPVSSettings(&f); len(names) > 0 {
+		return "that mode ignores " + strings.Join(names, ", ")
+	}
+	f.Forwarding = v1alpha1.ForwardServiceProxy
+	if found := compat.Of(&f).Incompatibility(compat.ServiceProxy | compat.PortRange); found.Found() {
+		return found.String()
+	}
+	return ""
+}
+
+// describeFallbacks returns a note for a Service's condition that names the replaced defaults, or "".
+func describeFallbacks(contribution vipContribution, vips []*v1alpha1.VIP) string {
+	var notes []string
+	for _, vip := range vips {
+		for _, f := range vip.Spec.Frontends {
+			if f.Fallback != "" && contribution.ownsFrontend(f) {
+				notes = append(notes, describeFallback(f))
+			}
+		}
+	}
+	return strings.Join(model.Distinct(notes), ". ")
+}
+
+func describeFallback(f v1alpha1.Frontend) string {
+	switch f.Fallback {
+	case v1alpha1.FallbackKubeProxyIPVS:
+		return "Forwarding mode ServiceProxy is used, because kube-proxy in ipvs mode deleted Fairlead's IPVS services. " +
+			"If kube-proxy's ipvs.excludeCIDRs now has the pool, you can set the pool's spec.forwarding to another mode"
+	case v1alpha1.FallbackNoIPVS:
+		return "Forwarding mode ServiceProxy is used, because nodes do not have the kernel modules for IPVS"
+	}
+	return fmt.Sprintf("Scheduler %s is used, because nodes do not have the kernel module %s", f.Scheduler, model.ModuleMaglev)
+}
