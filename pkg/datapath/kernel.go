@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/fairlead/fairlead/pkg/datapath/handover"
 	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
 	"github.com/fairlead/fairlead/pkg/datapath/netif"
 	"github.com/fairlead/fairlead/pkg/datapath/tickle"
@@ -21,6 +22,8 @@ type Kernel struct {
 	// Tickles is optional, and sends the TCP segments that tell idle clients that their connection has moved or ended.
 	// Only the speaker uses it, because the Datapath does not know when VIPs move.
 	Tickles tickle.Kernel
+	// Handover is optional, and lets an old holder finish its connections after a planned move.
+	Handover handover.Kernel
 	// Isolated is true if IPVS runs in a separate network namespace instead of the host's.
 	Isolated bool
 	// Standalone is true for fairlead-lb. The host then gets only the sysctls and rules that its VIPs need (see
@@ -35,6 +38,7 @@ type Sysctls interface {
 	Apply() ([]string, error)
 	KeepConnections(keep bool) error
 	ShortTimeouts() []string
+	StrictConntrack() bool
 	ConfigureDSR() ([]string, error)
 	ConfigureRelay() ([]string, error)
 	ConfigureGateways(interfaces []string) ([]string, error)
@@ -98,6 +102,7 @@ type Host interface {
 	OtherTunnels() bool
 	SyncRoutesToHolders([]model.Binding) (int, error)
 	SyncNextHops([]model.NextHop) (int, error)
+	SyncHandoverRoutes([]model.Keeping) (int, error)
 	SyncGatewayRoutes(gateways []model.GatewayRoute, cluster []netip.Prefix) (int, error)
 	ReleaseTunnels() (int, error)
 	EnsurePolicyLoop(pods []netip.Addr) (model.PolicyLoop, int, error)

@@ -30,7 +30,7 @@ type localPodState struct {
 func (s *applyStep) ensurePolicyLoop(ctx context.Context) {
 	pods := s.want.Pods
 	known := &s.localPods
-	rulesNeedPodLinks := len(s.want.PodTunnels) > 0 || slices.ContainsFunc(s.want.VIPs, func(vip *model.VIP) bool {
+	rulesNeedPodLinks := len(s.want.PodTunnels) > 0 || !s.want.Handovers.IsEmpty() || slices.ContainsFunc(s.want.VIPs, func(vip *model.VIP) bool {
 		return len(vip.SourceRanges) > 0 || len(vip.InternalServiceProxyFrontends) > 0 || vip.RedirectsDSRClients()
 	})
 	links := s.podLinks(rulesNeedPodLinks || slices.ContainsFunc(pods, netip.Addr.IsUnspecified))

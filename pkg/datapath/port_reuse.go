@@ -6,14 +6,15 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// readConntrackTimeouts sets want.ShortTimeouts to true if the node's conntrack timeouts are so short that an open TCP
+// readConntrackSettings sets want.StrictConntrack. It also sets want.ShortTimeouts to true if the node's conntrack timeouts are so short that an open TCP
 // connection can look closed. The rules of nftables/rules/port-reuse.nft recognise a closed connection by its timeout,
 // so they are then left out. The timeout sysctls are read again whenever the cache of the addresses is not valid, which
 // is the case at each resync.
-func (s *applyStep) readConntrackTimeouts() {
-	s.want.ShortTimeouts = s.tableContent.ShortTimeouts
+func (s *applyStep) readConntrackSettings() {
+	s.want.ShortTimeouts, s.want.StrictConntrack = s.tableContent.ShortTimeouts, s.tableContent.StrictConntrack
 	if s.cacheValidity[LayerAddresses] != cacheValid {
 		s.want.ShortTimeouts = len(s.kernel.Sysctls.ShortTimeouts()) > 0
+		s.want.StrictConntrack = s.kernel.Sysctls.StrictConntrack()
 	}
 }
 

@@ -271,6 +271,7 @@ func (s *fakeSysctls) KeepConnections(keep bool) error {
 	return nil
 }
 
+func (s *fakeSysctls) StrictConntrack() bool                        { return false }
 func (s *fakeSysctls) ShortTimeouts() []string                      { return nil }
 func (s *fakeSysctls) ConfigureDSR() ([]string, error)              { return nil, nil }
 func (s *fakeSysctls) ConfigureGateways([]string) ([]string, error) { return nil, nil }

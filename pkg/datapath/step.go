@@ -53,7 +53,9 @@ func (s *applyStep) run(ctx context.Context) error {
 	s.restrictTunnelDevices()
 	s.addDSRAddresses()
 	s.ensureRelaySysctl()
-	s.readConntrackTimeouts()
+	s.readConntrackSettings()
+	s.omitRejectedHandoverRules()
+	s.syncHandovers()
 
 	// 2. Take down the VIPs that leave this node.
 	s.removeUnwantedRoutedVIPs()
@@ -65,7 +67,7 @@ func (s *applyStep) run(ctx context.Context) error {
 	s.addNotrackFrontends()
 	s.addKnownHostPortRedirects()
 	if err := s.syncNFTables(ctx, s.tableDuringIPVSSync(bound)); err != nil {
-		if s.disableRejectedPolicyLoop(ctx) || s.findVIPsRejectedByNFTables(ctx) {
+		if s.disableRejectedPolicyLoop(ctx) || s.disableRejectedHandoverRules(ctx) || s.findVIPsRejectedByNFTables(ctx) {
 			return s.run(ctx)
 		}
 		s.reportAlreadyBound(bound)

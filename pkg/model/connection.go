@@ -16,6 +16,8 @@ type Connection struct {
 	Replied bool
 	// DNAT is true if a netfilter DNAT rule, rather than IPVS, has chosen the backend.
 	DNAT bool
+	// Passed is true if this node passes the connection to an old holder of the VIP.
+	Passed bool
 }
 
 // Frontend returns the port to which the client has connected.

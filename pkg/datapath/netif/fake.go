@@ -23,6 +23,7 @@ type Fake struct {
 	dsrBackends    []model.DSRBackend
 	gateways       []model.GatewayRoute
 	nextHops       []model.NextHop
+	successors     map[netip.Addr]int
 	decapVIPs      []netip.Addr
 	tunnelsUp      []string
 	loopAddress    netip.Addr // the address that AddLoopPlaceholder has added

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/mdlayher/netlink"
 	"golang.org/x/sys/unix"
@@ -20,6 +21,7 @@ type rawElement struct {
 	endKey        []byte // the last key of the interval, if the key is a concatenation with intervals
 	value         string // the value of a map element, as in setElement.value
 	isIntervalEnd bool   // marks the end of an interval: key is the first address after the subnet
+	timeout       time.Duration
 }
 
 // addElements adds requests to add or delete elements. Elements of the same set must be adjacent.
@@ -39,6 +41,9 @@ func (b *batch) addElements(kind uint16, elements []setElement) {
 			}
 			if kind != unix.NFT_MSG_DELSETELEM {
 				entry.value = e.value
+			}
+			if kind != unix.NFT_MSG_DELSETELEM && !e.expires.IsZero() {
+				entry.timeout = max(time.Until(e.expires), time.Second)
 			}
 			entries = append(entries, entry)
 		}
@@ -75,6 +80,9 @@ func (entry rawElement) encode(e *netlink.AttributeEncoder) {
 	}
 	if entry.isIntervalEnd {
 		e.Uint32(unix.NFTA_SET_ELEM_FLAGS, unix.NFT_SET_ELEM_INTERVAL_END)
+	}
+	if entry.timeout > 0 {
+		e.Uint64(unix.NFTA_SET_ELEM_TIMEOUT, uint64(entry.timeout.Milliseconds()))
 	}
 	if entry.value == "" {
 		return

@@ -155,11 +155,11 @@ func TestKernelConntrackEntriesAreDecoded(t *testing.T) {
 	ap := netip.MustParseAddrPort
 	want := []flow{
 		{unix.IPPROTO_UDP, ap("10.244.1.2:40000"), ap("10.0.0.100:53"), ap("10.0.0.21:5353"),
-			ap("10.0.0.1:1024"), 0, 0, 0, 0, false},
+			ap("10.0.0.1:1024"), 0, 0, 0, 0, 0, false},
 		{unix.IPPROTO_TCP, ap("10.244.1.3:40001"), ap("10.0.0.100:80"), ap("10.0.0.21:8080"),
-			ap("10.0.0.1:40001"), nl.TCP_CONNTRACK_ESTABLISHED, 0, 0, 0, false},
+			ap("10.0.0.1:40001"), nl.TCP_CONNTRACK_ESTABLISHED, 0, 0, 0, 0, false},
 		{unix.IPPROTO_TCP, ap("[fd00::10]:40002"), ap("[fd00::100]:80"), ap("[fd00::21]:8080"),
-			ap("[fd00::1]:40002"), nl.TCP_CONNTRACK_SYN_SENT, 0, 0, 0, false},
+			ap("[fd00::1]:40002"), nl.TCP_CONNTRACK_SYN_SENT, 0, 0, 0, 0, false},
 	}
 	for _, f := range want {
 		addFlow(t, f)

@@ -30,7 +30,7 @@ func TestOnlyUnansweredConnectionsThatNeedNoEntryAreForgotten(t *testing.T) {
 		"with SNAT to another holder":    {vip, vip, node, sent, false},
 		"through another frontend's DSR": {other, other, client, sent, false},
 	} {
-		entry := flow{unix.IPPROTO_TCP, client, test.dst, test.replySrc, test.replyDst, test.state, 0, 0, 0, false}
+		entry := flow{unix.IPPROTO_TCP, client, test.dst, test.replySrc, test.replyDst, test.state, 0, 0, 0, 0, false}
 		if got := matches(entry); got != test.want {
 			t.Errorf("%s: forgotten: %t, want %t", name, got, test.want)
 		}

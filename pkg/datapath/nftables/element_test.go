@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-var objects = slices.DeleteFunc(slices.Clone(mainLayout.setInfos), func(o setInfo) bool { return o.hasTimeout })
+var objects = slices.DeleteFunc(slices.Clone(mainLayout.setInfos), func(o setInfo) bool { return o.isTransient })
 
 // attributesOf returns the attributes of an element as the kernel lists them.
 func attributesOf(t testing.TB, key []byte) []byte {

@@ -166,7 +166,7 @@ type setInfo struct {
 	keyTypes      []dataType // the types of the key's fields
 	valueType     dataType   // the type of the values, if this is a map
 	hasSubnetKeys bool       // true if the keys are subnets
-	hasTimeout    bool       // true if the kernel removes the elements after some time
+	isTransient   bool       // true if rules or events add the elements, and the kernel removes them after the set's timeout
 }
 
 // dataType is a data type of nft (include/datatype.h, enum datatypes). The type of a concatenated key packs the types of
@@ -200,7 +200,8 @@ func parseSetInfo(attributes []byte, flags uint64) setInfo {
 	o := setInfo{
 		name:          nfnetlink.String(attributes, unix.NFTA_SET_NAME),
 		valueType:     dataType(nfnetlink.Number(attributes, unix.NFTA_SET_DATA_TYPE)),
-		hasSubnetKeys: flags&unix.NFT_SET_INTERVAL != 0 && flags&setConcat == 0, hasTimeout: flags&unix.NFT_SET_TIMEOUT != 0,
+		hasSubnetKeys: flags&unix.NFT_SET_INTERVAL != 0 && flags&setConcat == 0,
+		isTransient:   flags&unix.NFT_SET_EVAL != 0 || nfnetlink.Number(attributes, unix.NFTA_SET_TIMEOUT) != 0,
 	}
 	for key := nfnetlink.Number(attributes, unix.NFTA_SET_KEY_TYPE); key != 0; key >>= 6 {
 		o.keyTypes = slices.Insert(o.keyTypes, 0, dataType(key&0x3f))

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"time"
 
 	"github.com/google/nftables/userdata"
 	"github.com/mdlayher/netlink"
@@ -107,6 +108,7 @@ var errForeign = errors.New("the nftables set has an element that was not writte
 // each field of a concatenation to four bytes. ok is false if the key does not match the set's key type.
 func (o setInfo) parseElement(attributes []byte) (e setElement, flags uint32, ok bool) {
 	var key, endKey, data []byte
+	var expires time.Time
 	nfnetlink.EachAttribute(attributes, func(kind uint16, value []byte) {
 		switch kind {
 		case unix.NFTA_SET_ELEM_KEY:
@@ -117,9 +119,12 @@ func (o setInfo) parseElement(attributes []byte) (e setElement, flags uint32, ok
 			nfnetlink.EachAttribute(value, func(_ uint16, value []byte) { data = value })
 		case unix.NFTA_SET_ELEM_FLAGS:
 			flags = uint32(nfnetlink.Number(value))
+		case unix.NFTA_SET_ELEM_EXPIRATION:
+			expires = time.Now().Add(time.Duration(nfnetlink.Number(value)) * time.Millisecond)
 		}
 	})
 	e, ok = o.parseKey(key)
+	e.expires = expires
 	if data != nil {
 		e.value = o.decodeValue(data)
 	}
@@ -143,7 +148,11 @@ func (o setInfo) parseKey(key []byte) (e setElement, ok bool) {
 		case protocolField, familyField:
 			e.proto = value[0]
 		case portField:
-			e.port = binary.BigEndian.Uint16(value)
+			if e.port != 0 {
+				e.clientPort = binary.BigEndian.Uint16(value)
+			} else {
+				e.port = binary.BigEndian.Uint16(value)
+			}
 		default:
 			addr, _ := netip.AddrFromSlice(value)
 			if e.addr.IsValid() {

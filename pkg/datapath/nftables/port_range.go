@@ -27,7 +27,7 @@ const (
 var frontendSets = model.SetOf([]string{
 	services4, services6, restricted4, restricted6, sources4, sources6, barred4, barred6, translations4, translations6,
 	onesided4, onesided6, tunnelled4, tunnelled6, outside4, outside6, unwrapped4, unwrapped6, portRanges4, portRanges6,
-	nearest4, nearest6, podless4, podless6, awaiting4, awaiting6,
+	nearest4, nearest6, podless4, podless6, awaiting4, awaiting6, passTo4, passTo6,
 })
 
 // leaderSets are the sets that steer a frontend's packets to fwmark virtual services. With session affinity, all

@@ -16,7 +16,9 @@ import (
 )
 
 // stateWithAllRules returns a state that needs all parts of the table but plainPart, and fills all its sets.
-func stateWithAllRules() model.NodeState { return withGatewaysAndRanges(allForwardings()) }
+func stateWithAllRules() model.NodeState {
+	return withHandovers(withGatewaysAndRanges(allForwardings()))
+}
 
 // allForwardings returns a state that uses all forwarding modes but no port ranges.
 func allForwardings() model.NodeState {
@@ -82,7 +84,7 @@ func TestEverythingHasAllPartsAndElements(t *testing.T) {
 		t.Errorf("the parts are %v, error %v", all.ruleFiles, err)
 	}
 	for _, o := range mainLayout.setInfos {
-		if !o.hasTimeout && !slices.ContainsFunc(all.elements, func(e setElement) bool { return e.setName == o.name }) {
+		if !o.isTransient && !slices.ContainsFunc(all.elements, func(e setElement) bool { return e.setName == o.name }) {
 			t.Errorf("no test saves an element of %s", o.name)
 		}
 	}

@@ -2,6 +2,7 @@ package sysctl
 
 import (
 	"sync"
+	"sync/atomic"
 
 	"github.com/fairlead/fairlead/pkg/model"
 )
@@ -12,6 +13,8 @@ type Fake struct {
 	mu             sync.Mutex
 	pendingChanges []string
 	err            error
+
+	strictConntrack atomic.Bool
 }
 
 // NewFake returns a Fake whose first successful Apply reports the pending sysctls as changed.
@@ -48,6 +51,12 @@ func (f *Fake) LimitTo(model.Needs) {}
 
 // ShortTimeouts returns nil, as on a node whose conntrack timeouts are long enough.
 func (f *Fake) ShortTimeouts() []string { return nil }
+
+// StrictConntrack returns the value of SetStrictConntrack.
+func (f *Fake) StrictConntrack() bool { return f.strictConntrack.Load() }
+
+// SetStrictConntrack simulates nf_conntrack_tcp_loose=0.
+func (f *Fake) SetStrictConntrack(strict bool) { f.strictConntrack.Store(strict) }
 
 // KeepConnections does nothing.
 func (f *Fake) KeepConnections(bool) error { return nil }

@@ -29,6 +29,13 @@ func (s *Sysctls) ShortTimeouts() (short []string) {
 	return short
 }
 
+// StrictConntrack reports whether conntrack follows a TCP connection only if it has seen the SYN. Fairlead leaves that
+// setting alone, because firewalls such as SYNPROXY depend on it.
+func (s *Sysctls) StrictConntrack() bool {
+	text, _ := s.read("netfilter/nf_conntrack_tcp_loose") // the error is ignored, because Apply reports a kernel without conntrack
+	return text == "0"
+}
+
 // SurveyTimeouts returns a note if ShortTimeouts finds conntrack timeouts that are too short.
 func (s *Sysctls) SurveyTimeouts() []Finding {
 	short := s.ShortTimeouts()

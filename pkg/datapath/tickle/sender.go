@@ -37,6 +37,21 @@ func (s *Sender) Send(from, to netip.AddrPort) error {
 	return nil
 }
 
+// Inject sends a segment whose source may be another host. It is routed like a packet of this node.
+func (s *Sender) Inject(segment ippacket.Segment) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	family, _, destination := sendmsgArgs(segment.From.Addr(), segment.To.Addr())
+	socket, err := s.open(family)
+	if err != nil {
+		return fmt.Errorf("open a raw socket: %w (needed: CAP_NET_RAW)", err)
+	}
+	if err := unix.Sendto(socket, segment.Packet(), 0, destination); err != nil {
+		return fmt.Errorf("send a TCP segment from %s to %s: %w", segment.From, segment.To, err)
+	}
+	return nil
+}
+
 func sendmsgArgs(from, to netip.Addr) (family int, source []byte, destination unix.Sockaddr) {
 	if to.Is4() {
 		return unix.AF_INET, unix.PktInfo4(&unix.Inet4Pktinfo{Spec_dst: from.As4()}), &unix.SockaddrInet4{Addr: to.As4()}

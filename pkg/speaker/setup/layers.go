@@ -146,7 +146,7 @@ func (l *Layers) Kernel(announcer datapath.Announcer) datapath.Kernel {
 		return datapath.Kernel{
 			Sysctls: l.sysctlsOf("", ""), Table: l.table, IPVS: l.balancer(),
 			Addresses: l.node.addresses(l.Host),
-			Announcer: announcer, Tickles: l.tickles(), Standalone: l.node.standalone(),
+			Announcer: announcer, Tickles: l.tickles(), Handover: l.handover(), Standalone: l.node.standalone(),
 		}
 	}
 	kernel := datapath.Isolated{

@@ -3,6 +3,7 @@ package setup
 import (
 	"github.com/spf13/pflag"
 
+	"github.com/fairlead/fairlead/pkg/datapath/handover"
 	"github.com/fairlead/fairlead/pkg/datapath/tickle"
 )
 
@@ -24,4 +25,12 @@ func (l *Layers) tickles() tickle.Kernel {
 		host.Inside = l.namespace.Do
 	}
 	return host
+}
+
+// handover returns the kernel access with which a speaker finishes connections after a planned move, or nil.
+func (l *Layers) handover() handover.Kernel {
+	if l.ipvs == nil || l.node.standalone() {
+		return nil
+	}
+	return handover.Host{Table: l.table, Kernel: l.ipvs, Sender: &l.tickleSender}
 }

@@ -1,6 +1,7 @@
 package ippacket
 
 import (
+	"cmp"
 	"net/netip"
 
 	"golang.org/x/sys/unix"
@@ -21,6 +22,8 @@ type Segment struct {
 	Seq, Ack uint32
 	Flags    byte
 	Window   uint16
+	// TTL is only for sending. 0 means DefaultTTL.
+	TTL byte
 }
 
 // IsReplyTo reports whether s accepts or refuses the connection that syn opens.
@@ -43,7 +46,7 @@ func (s Segment) Packet() []byte {
 	tcp[12] = byte(len(tcp) / 4 << 4)
 	tcp[13] = s.Flags
 	be.PutUint16(tcp[14:], s.Window)
-	return New(s.From.Addr(), s.To.Addr(), unix.IPPROTO_TCP, DefaultTTL, tcp)
+	return New(s.From.Addr(), s.To.Addr(), unix.IPPROTO_TCP, cmp.Or(s.TTL, DefaultTTL), tcp)
 }
 
 // ParseSegment returns the zero segment for anything but a TCP packet without IP options.

@@ -1,0 +1,57 @@
+package handover
+
+import (
+	"encoding/binary"
+	"net/netip"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/datapath/internal/ippacket"
+	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
+	"github.com/fairlead/fairlead/pkg/datapath/nftables"
+	"github.com/fairlead/fairlead/pkg/datapath/tickle"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// The form of a probe, which rules/handover.nft recognizes.
+const (
+	probePrefix = 0xfa7 << ProbeBits
+	probeTTL    = 255
+	// probePorts is the first source port that no probe has. Clients do not use such ports.
+	probePorts = 256
+)
+
+// listTimeout limits the time for reading the conntrack table, which may have millions of entries. No probe is sent meanwhile.
+const listTimeout = 2 * time.Second
+
+// Host is the real Kernel. It acts on the namespace of the process.
+type Host struct {
+	*nftables.Table
+	*ipvs.Kernel
+	Sender *tickle.Sender
+}
+
+// Probe implements Kernel. The source port depends on the old holder, because IPVS remembers where a probe went.
+func (h Host) Probe(client model.PassedClient, to model.Predecessor, number uint32) error {
+	mark := uint32(to.Mark())
+	return h.Sender.Inject(ippacket.Segment{
+		From: netip.AddrPortFrom(client.Addr, uint16(mark>>1%(probePorts-1)+1)), To: client.To,
+		Seq: binary.BigEndian.Uint32(binary.NativeEndian.AppendUint32(nil, mark)), Ack: probePrefix | number,
+		Flags: ippacket.ACK, Window: 1024, TTL: probeTTL,
+	})
+}
+
+// AnsweredProbes implements Kernel.
+func (h Host) AnsweredProbes() ([]uint32, error) {
+	sequences, err := h.Table.AnsweredProbes()
+	return model.Map(sequences, func(sequence uint32) uint32 { return sequence &^ probePrefix }), err
+}
+
+// Passed implements Kernel.
+func (Host) Passed() (passed []model.Connection, err error) {
+	_, err = nftables.EachEstablished(time.Now().Add(listTimeout), func(c model.Connection) {
+		if c.Passed && c.Client.Port() >= probePorts {
+			passed = append(passed, c)
+		}
+	})
+	return passed, err
+}

@@ -1,0 +1,186 @@
+package handover
+
+import (
+	"context"
+	"net/netip"
+	"time"
+
+	"k8s.io/klog/v2"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+const (
+	// keepLonger is how much later than the new holder the old holder ends a handover. The new holder resets the clients.
+	keepLonger = 10 * time.Second
+	// countEvery is how often the old holder counts the open connections of a VIP. countsPerTick spreads that over time,
+	// so that it does not slow the move of many VIPs.
+	countEvery, countsPerTick = time.Second, 100
+	// closeWithin is how long the old holder stays after the last open connection. IPVS no longer counts a connection
+	// after the backend's FIN, but the last data may still need a retransmission.
+	closeWithin = 5 * time.Second
+	// listWithin is how long the connections of an ended handover stay in the kernel, so that their clients can be listed.
+	listWithin = 2 * time.Second
+)
+
+// keeping is the handover of a VIP on its old holder.
+type keeping struct {
+	model.Keeping
+	planned *model.VIP
+	isBound bool
+	// isOpen is true if the last count, at countedAt, has found open connections. openAt is when a count last did.
+	isOpen            bool
+	countedAt, openAt time.Time
+	unboundAt         time.Time
+	doubt             doubt
+	successorFailed   bool
+	endedAt           time.Time
+}
+
+func (t *Tracker) updateKeeping(view View, now time.Time) {
+	slots := t.successorSlots()
+	for vip, successor := range view.To {
+		if len(view.VIPs.Find(vip).HandoverPorts()) == 0 {
+			continue
+		}
+		slot, found := slots.of(successor)
+		switch kept := t.keeping[vip]; {
+		case !found:
+		case kept == nil:
+			t.keeping[vip] = &keeping{Keeping: model.Keeping{VIP: vip, Via: successor, Slot: slot, Until: now.Add(model.HandoverPeriod + keepLonger)}}
+		default:
+			kept.Via, kept.Slot = successor, slot
+		}
+	}
+	for vip, kept := range t.keeping {
+		kept.planned, kept.isBound = view.VIPs.Find(vip), model.Binds(view.Bindings, vip)
+		if hasReturned := kept.isBound && !view.Leaving[vip]; hasReturned || kept.planned == nil {
+			delete(t.keeping, vip)
+			continue
+		}
+		if !kept.isBound && kept.unboundAt.IsZero() {
+			kept.unboundAt = now
+		}
+		successor := view.Peer(kept.Via)
+		kept.successorFailed = successor.Failed
+		isReported := successor.Alive && (model.Has(successor.Report.Passing, vip) || successor.Report.Truncated)
+		kept.doubt.update(now, isReported || view.LacksAPI || kept.isBound, successor.Alive)
+	}
+}
+
+// slots maps the addresses of new holders to their slots.
+type slots map[netip.Addr]int
+
+func (t *Tracker) successorSlots() slots {
+	used := slots{}
+	for _, kept := range t.keeping {
+		used[kept.Via] = kept.Slot
+	}
+	return used
+}
+
+// of returns the slot of a new holder, and assigns a free one if it has none.
+func (s slots) of(successor netip.Addr) (slot int, found bool) {
+	if slot, found := s[successor]; found {
+		return slot, true
+	}
+	taken := map[int]bool{}
+	for addr, slot := range s {
+		taken[slot] = taken[slot] || addr.Is4() == successor.Is4()
+	}
+	for slot := range model.SuccessorSlots {
+		if !taken[slot] {
+			s[successor] = slot
+			return slot, true
+		}
+	}
+	return 0, false
+}
+
+// checkKeeping counts connections and ends handovers. It reports whether the state or the report has changed.
+func (t *Tracker) checkKeeping(ctx context.Context) (changed bool) {
+	now := time.Now()
+	open := map[*keeping]bool{}
+	for kept, planned := range t.dueForCount(now) {
+		open[kept] = t.hasOpenConnections(planned)
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for kept, isOpen := range open {
+		isOpen = isOpen || t.passesOpenConnections(kept.VIP)
+		changed = changed || isOpen != kept.isOpen
+		kept.isOpen, kept.countedAt = isOpen, now
+		if isOpen {
+			kept.openAt = now
+		}
+	}
+	var lost model.VIPs
+	for vip, kept := range t.keeping {
+		switch cause := kept.whyItEnds(now); {
+		case kept.Ending && now.Sub(kept.endedAt) >= listWithin, !kept.Ending && kept.isFinished(now):
+			delete(t.keeping, vip)
+			changed = true
+		case !kept.Ending && cause != "":
+			klog.FromContext(ctx).Info("No longer serving the connections from before a planned move", "vip", vip, "cause", cause)
+			kept.Ending, kept.endedAt, changed = true, now, true
+			lost = append(lost, kept.planned)
+		}
+	}
+	t.config.Lost(lost...)
+	return changed
+}
+
+func (t *Tracker) dueForCount(now time.Time) map[*keeping]*model.VIP {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	due := map[*keeping]*model.VIP{}
+	// A VIP that was never counted goes first, because the new holder waits for the report.
+	for _, isNew := range []bool{true, false} {
+		for _, kept := range t.keeping {
+			isDue := now.Sub(kept.countedAt) >= countEvery || kept.countedAt.Before(kept.unboundAt)
+			if kept.planned != nil && kept.countedAt.IsZero() == isNew && isDue && len(due) < countsPerTick {
+				due[kept] = kept.planned
+			}
+		}
+	}
+	return due
+}
+
+// hasOpenConnections reports whether IPVS has open connections to the ports of a VIP that an old holder finishes. The
+// result is true if they cannot be counted.
+func (t *Tracker) hasOpenConnections(vip *model.VIP) bool {
+	for _, ports := range vip.HandoverPorts() {
+		frontend := ports.Frontend
+		if marked, isRange := vip.MarkedService(ports.Leader, model.Mark.IsRange); isRange {
+			frontend = marked.Frontend
+		}
+		counts, err := t.config.Kernel.OpenConnections(frontend)
+		if err != nil {
+			return true
+		}
+		for _, count := range counts {
+			if count > 0 {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// isFinished reports whether all connections have ended. New ones may arrive as long as the VIP is bound.
+func (k *keeping) isFinished(now time.Time) bool {
+	return !k.unboundAt.IsZero() && !k.countedAt.Before(k.unboundAt) && !k.isOpen && now.Sub(k.openAt) >= closeWithin
+}
+
+// whyItEnds returns why the handover must end although connections may be open, or "".
+func (k *keeping) whyItEnds(now time.Time) string {
+	switch {
+	case !now.Before(k.Until):
+		return "the period has ended"
+	case k.successorFailed:
+		return "the new holder has failed"
+	case k.doubt.isTooLong(now):
+		return "the new holder does not pass them on"
+	}
+	return ""
+}

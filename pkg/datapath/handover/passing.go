@@ -1,0 +1,245 @@
+package handover
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"net/netip"
+	"slices"
+	"time"
+
+	"k8s.io/klog/v2"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+const (
+	// resetFor is how long the new holder goes on resetting the connections of an ended handover. It outlasts the tickles.
+	resetFor = 8 * time.Second
+	// roundEvery is the shortest time between two rounds of an old holder's service: see model.Predecessor.
+	roundEvery = time.Second
+)
+
+// Cause is why a new holder has stopped passing connections on. It completes a sentence that names the old holder last.
+type Cause string
+
+// The causes.
+const (
+	PeriodEnded Cause = "five minutes have passed since the move"
+	NoAnswer    Cause = "packets did not reach that node and return"
+	NotKept     Cause = "that node no longer serves them"
+)
+
+// passing is the handover of a VIP from one old holder, on the new holder.
+type passing struct {
+	model.Passing
+	node      string
+	startedAt time.Time
+	wasLoaded bool
+	// isConfirmed is true once the old holder has reported open connections.
+	isConfirmed bool
+	doubt       doubt
+	// isPaused is true while the VIP is on its way back to the old holder, or is lost. The connections do not end then.
+	isPaused bool
+	// cause is set when the handover must end. Ending follows once its clients are listed.
+	cause      Cause
+	endedAt    time.Time
+	resetCount int
+	clients
+}
+
+// round is the state of model.Predecessor.Round. isUsed is true if the round's backend may have got connections.
+type round struct {
+	number    int
+	startedAt time.Time
+	isUsed    bool
+}
+
+func (p *passing) isRunning() bool { return p.cause == "" }
+
+// lastPassing returns the handover that gets the unknown connections of a VIP, or nil.
+func (t *Tracker) lastPassing(vip netip.Addr) (last *passing) {
+	for _, p := range t.passing[vip] {
+		if last == nil || last.Ending || !p.Ending {
+			last = p
+		}
+	}
+	return last
+}
+
+func (t *Tracker) passesOpenConnections(vip netip.Addr) bool {
+	return slices.ContainsFunc(t.passing[vip], func(p *passing) bool { return p.isRunning() && p.isConfirmed && !p.isPaused })
+}
+
+func (t *Tracker) startPassing(vip, from netip.Addr, now time.Time) {
+	for other := range t.rounds {
+		if other != from && other.Is4() == from.Is4() && (model.Predecessor{Addr: other}).Mark() == (model.Predecessor{Addr: from}).Mark() {
+			return // the IPVS service belongs to another node, so the connections are reset
+		}
+	}
+	next := &passing{Passing: model.Passing{VIP: vip, To: from, Until: now.Add(model.HandoverPeriod)}, startedAt: now}
+	others := slices.DeleteFunc(t.passing[vip], func(p *passing) bool {
+		if p.To == from && !p.Ending {
+			next.Until = p.Until // the kernel has this deadline
+		}
+		return p.To == from
+	})
+	t.passing[vip] = append(others, next)
+	if t.rounds[from] == nil {
+		t.rounds[from] = &round{startedAt: now}
+	}
+}
+
+func (t *Tracker) updatePassing(view View, now time.Time) {
+	for vip, from := range view.From {
+		if len(view.VIPs.Find(vip).HandoverPorts()) > 0 {
+			t.startPassing(vip, from, now)
+		}
+	}
+	t.removePassing(func(p *passing) bool {
+		isBound, kept := model.Binds(view.Bindings, p.VIP), t.keeping[p.VIP]
+		p.Ports = view.VIPs.Find(p.VIP).HandoverPorts()
+		p.isPaused = !isBound && kept == nil || kept != nil && kept.Via == p.To
+		p.follow(view.Peer(p.To), view.LacksAPI, now)
+		// A restarted speaker may not know yet that it holds the VIP.
+		isStarting := p.wasLoaded && now.Sub(p.startedAt) < reportWithin
+		return p.isPaused && !isBound && !isStarting
+	})
+}
+
+// follow takes note of the old holder's heartbeat.
+func (p *passing) follow(old Peer, lacksAPI bool, now time.Time) {
+	p.node = cmp.Or(old.Node, p.node)
+	_, isListed := old.Report.KeepsUntil(p.VIP)
+	isReported := old.Alive && (isListed || old.Report.Truncated)
+	p.isConfirmed = p.isConfirmed || isReported
+	// A node's kernel needs no speaker to finish its connections, and the probes show whether it does.
+	p.doubt.update(now, isReported || lacksAPI || !old.Alive && len(p.proven) > 0, old.Alive)
+	if !p.isConfirmed && !old.OnLink && p.isRunning() { // it has lost its carrier, or its speaker is stopping
+		p.cause = NotKept
+	}
+}
+
+// removePassing removes the handovers that match, and the old holders that no handover needs.
+func (t *Tracker) removePassing(matches func(*passing) bool) (removed bool) {
+	needed := map[netip.Addr]bool{}
+	for vip, all := range t.passing {
+		left := slices.DeleteFunc(all, matches)
+		removed = removed || len(left) < len(all)
+		t.passing[vip] = left
+		for _, p := range left {
+			needed[p.To] = true
+		}
+	}
+	maps.DeleteFunc(t.passing, func(_ netip.Addr, all []*passing) bool { return len(all) == 0 })
+	maps.DeleteFunc(t.rounds, func(addr netip.Addr, _ *round) bool { return !needed[addr] })
+	return removed
+}
+
+// checkPassing probes the paths and ends handovers. It reports whether the state has changed.
+func (t *Tracker) checkPassing(ctx context.Context) (changed bool) {
+	t.sendDuePrompts()
+	t.mu.Lock()
+	isIdle := len(t.passing) == 0
+	t.mu.Unlock()
+	if isIdle {
+		return false
+	}
+	t.probe(ctx)
+	var connections []model.Connection
+	if t.findEnded(time.Now()) {
+		// The clients are listed before the kernel resets them, because conntrack then forgets their connections.
+		var err error
+		if connections, err = t.config.Kernel.Passed(); err != nil {
+			klog.FromContext(ctx).Error(err, "Cannot list the connections that this node passes to the previous holders of VIPs, so idle clients may hang")
+		}
+		changed = true
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	now := time.Now()
+	if changed {
+		t.resetClients(connections, now)
+	}
+	removed := t.removePassing(func(p *passing) bool {
+		return p.Ending && (now.Sub(p.endedAt) >= resetFor || p.resetCount+len(p.checks) == 0)
+	})
+	return t.startRounds(now) || removed || changed
+}
+
+// findEnded finds the handovers that must end, and reports whether there are connections to reset.
+func (t *Tracker) findEnded(now time.Time) (found bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, all := range t.passing {
+		for _, p := range all {
+			switch {
+			case !p.isRunning():
+			case !now.Before(p.Until):
+				p.cause = PeriodEnded
+			case p.isPaused:
+			case p.isBroken(now.Sub(p.startedAt)):
+				p.cause = NoAnswer
+			case p.doubt.isTooLong(now):
+				p.cause = NotKept
+			}
+			found = found || !p.Ending && (!p.isRunning() || len(p.failed) > 0)
+		}
+	}
+	return found
+}
+
+// resetClients lets the kernel reset the connections of ended handovers and of refused clients, and queues their tickles.
+func (t *Tracker) resetClients(connections []model.Connection, now time.Time) {
+	byVIP := model.IndexBy(connections, func(c model.Connection) netip.Addr { return c.To.Addr() })
+	for vip, all := range t.passing {
+		for _, p := range all {
+			if p.Ending {
+				continue
+			}
+			failed := model.SetOf(p.failed)
+			for _, c := range byVIP[vip] {
+				if failed[clientOf(c)] || !p.isRunning() && t.mayPass(p, clientOf(c)) {
+					t.duePrompts = append(t.duePrompts, c)
+					p.resetCount++
+				}
+			}
+			p.Refused, p.failed = model.Sorted(slices.Concat(p.Refused, p.failed), model.PassedClient.Compare), nil
+			if p.isRunning() {
+				continue
+			}
+			p.Ending, p.endedAt, p.Refused = true, now, nil
+			if p.resetCount > 0 && !p.isPaused {
+				t.config.Ended(Reset{VIP: vip, OldHolder: cmp.Or(p.node, p.To.String()), Cause: p.cause, Connections: p.resetCount})
+			}
+		}
+	}
+}
+
+// mayPass reports whether the connections of a client may go to the old holder of p. Conntrack does not say to which of a
+// VIP's old holders they go.
+func (t *Tracker) mayPass(p *passing, client model.PassedClient) bool {
+	return p.checks[client] != nil || !slices.ContainsFunc(t.passing[p.VIP], func(other *passing) bool { return other.checks[client] != nil })
+}
+
+// sendDuePrompts tickles the clients that the last tick has listed. By now the kernel resets their connections.
+func (t *Tracker) sendDuePrompts() {
+	if len(t.duePrompts) > 0 {
+		t.config.Prompt("the previous holder of a VIP no longer serves the connections", t.duePrompts)
+	}
+	t.duePrompts = nil
+}
+
+// startRounds gives each old holder whose backend has got connections a new one, and reports whether it has.
+func (t *Tracker) startRounds(now time.Time) (started bool) {
+	for _, r := range t.rounds {
+		if r.isUsed && now.Sub(r.startedAt) >= roundEvery {
+			*r, started = round{number: r.number + 1, startedAt: now}, true
+		}
+	}
+	return started
+}
+
+func clientOf(c model.Connection) model.PassedClient {
+	return model.PassedClient{Addr: c.Client.Addr(), To: c.To}
+}

@@ -1,0 +1,265 @@
+// Package handover lets the old holder of a VIP finish its TCP connections after a planned move in Layer 2 mode. The new
+// holder passes the packets of connections that it does not know to the old holder, and forwards the replies. The rules
+// are in nftables/rules/handover.nft. This package decides when they apply:
+//
+//   - passing.go: the new holder, from the move until it resets the remaining connections.
+//   - probes.go: the new holder proves the path for each client, and resets a client for which it does not work.
+//   - keeping.go: the old holder, from the move until it forgets the remaining connections.
+//
+// Neither node trusts the other to end a handover. Each has its own deadline, ends early if the other's heartbeat does not
+// report the VIP, and tickles the clients that it knows. A restarted speaker reads the handovers from the kernel.
+//
+// The package does no work while no handover runs.
+package handover
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+const (
+	// tickEvery is the interval at which the Tracker reads the kernel and repeats probes.
+	tickEvery = 250 * time.Millisecond
+	// reportWithin is how long the other node's heartbeat may lack a VIP, and absentFor is how long its speaker may be away.
+	// Shorter times would end a handover on a busy node, or while a speaker restarts.
+	reportWithin, absentFor = 10 * time.Second, 45 * time.Second
+	// maxReported limits each list of the report to a few kB.
+	maxReported = 128
+)
+
+// Kernel reads and probes the handovers of a node. Host implements it.
+type Kernel interface {
+	Handovers() (model.Handovers, error)
+	UnprovenClients() ([]model.PassedClient, error)
+	Orphans() ([]model.Connection, error)
+	// Probe sends a probe for a client to an old holder. AnsweredProbes then returns number, which must fit into ProbeBits.
+	Probe(client model.PassedClient, to model.Predecessor, number uint32) error
+	AnsweredProbes() ([]uint32, error)
+	// Passed lists the open connections that this node passes on.
+	Passed() ([]model.Connection, error)
+	VirtualService(model.Frontend) (model.VirtualService, bool, error)
+	OpenConnections(model.Frontend) (map[netip.AddrPort]int, error)
+}
+
+// Config configures a Tracker. Its functions must not block.
+type Config struct {
+	Kernel Kernel
+	// Notify asks for a call of Update.
+	Notify func()
+	// Prompt tickles clients, and Lost tickles all remaining clients of VIPs that this node no longer keeps.
+	Prompt func(cause string, connections []model.Connection)
+	Lost   func(vips ...*model.VIP)
+	// Ended is called when the end of a handover has reset connections.
+	Ended func(Reset)
+}
+
+// Reset says how many connections the end of a handover has reset, and why.
+type Reset struct {
+	VIP netip.Addr
+	// OldHolder is the name of the node, or its address if the name is unknown.
+	OldHolder   string
+	Cause       Cause
+	Connections int
+}
+
+// View is what the speaker knows at a reconcile.
+type View struct {
+	// VIPs and Bindings are the plan of this node.
+	VIPs     model.VIPs
+	Bindings []model.Binding
+	// Leaving has the bound VIPs that another node has or may have, too.
+	Leaving map[netip.Addr]bool
+	// From has the address of the old holder for each VIP that has just been handed to this node. To has that of the new
+	// holder for each VIP that this node is handing over.
+	From, To map[netip.Addr]netip.Addr
+	// Peer returns the node that has an address.
+	Peer func(netip.Addr) Peer
+	// LacksAPI is true if the heartbeats of other nodes may be out of date.
+	LacksAPI bool
+}
+
+// Peer is the other node of a handover.
+type Peer struct {
+	Node string
+	// Alive is true while its speaker runs, and Failed is true if other nodes have taken over its VIPs.
+	Alive, Failed bool
+	// OnLink is true if its heartbeat lists an interface with a carrier for the address.
+	OnLink bool
+	Report model.HandoverReport
+}
+
+// Tracker follows the handovers of one node. Any goroutine may call its methods.
+type Tracker struct {
+	config Config
+	wake   chan struct{}
+
+	mu sync.Mutex
+	// passing has the old holders of each VIP, the last one last.
+	passing map[netip.Addr][]*passing
+	rounds  map[netip.Addr]*round // by old holder
+	keeping map[netip.Addr]*keeping
+	prober
+}
+
+// New returns a Tracker without handovers.
+func New(config Config) *Tracker {
+	return &Tracker{
+		config: config, wake: make(chan struct{}, 1),
+		passing: map[netip.Addr][]*passing{}, rounds: map[netip.Addr]*round{}, keeping: map[netip.Addr]*keeping{},
+	}
+}
+
+// Load continues the handovers that the previous speaker has left in the kernel.
+func (t *Tracker) Load() error {
+	found, err := t.config.Kernel.Handovers()
+	if err != nil {
+		return fmt.Errorf("read the handovers of the previous speaker: %w", err)
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	now := time.Now()
+	for _, kept := range found.Keeping {
+		if kept.Via.IsValid() {
+			t.keeping[kept.VIP] = &keeping{Keeping: kept, openAt: now, isOpen: true}
+		}
+	}
+	slices.SortFunc(found.Passing, func(a, b model.Passing) int { return a.Until.Compare(b.Until) })
+	for _, p := range found.Passing {
+		t.passing[p.VIP] = append(t.passing[p.VIP], &passing{Passing: p, startedAt: now, wasLoaded: true, isConfirmed: true})
+		if t.rounds[p.To] == nil {
+			// After an error the rounds begin again. The connections of later backends are then passed anew.
+			service, _, _ := t.config.Kernel.VirtualService(model.Predecessor{Addr: p.To}.Service().Frontend)
+			t.rounds[p.To] = &round{number: model.RoundOf(service), isUsed: true}
+		}
+	}
+	t.mustListClients = len(found.Passing) > 0
+	model.Wake(t.wake)
+	return nil
+}
+
+// Update starts the handovers of a view, and returns the state that the kernel needs.
+func (t *Tracker) Update(view View) model.Handovers {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.isIdle() && len(view.From)+len(view.To) == 0 {
+		return model.Handovers{}
+	}
+	now := time.Now()
+	t.updateKeeping(view, now)
+	t.updatePassing(view, now)
+	model.Wake(t.wake)
+	return t.state()
+}
+
+// State returns the state that the kernel needs.
+func (t *Tracker) State() model.Handovers {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.state()
+}
+
+func (t *Tracker) isIdle() bool { return len(t.passing)+len(t.keeping) == 0 }
+
+func (t *Tracker) state() (state model.Handovers) {
+	for _, kept := range t.keeping {
+		state.Keeping = append(state.Keeping, kept.Keeping)
+	}
+	slices.SortFunc(state.Keeping, func(a, b model.Keeping) int { return a.VIP.Compare(b.VIP) })
+	for vip, all := range t.passing {
+		for _, p := range all {
+			item := p.Passing
+			if p != t.lastPassing(vip) {
+				item.Ports = nil
+			}
+			state.Passing = append(state.Passing, item)
+		}
+	}
+	slices.SortFunc(state.Passing, model.Passing.Compare)
+	for _, addr := range slices.SortedFunc(maps.Keys(t.rounds), netip.Addr.Compare) {
+		state.Predecessors = append(state.Predecessors, model.Predecessor{Addr: addr, Round: t.rounds[addr].number})
+	}
+	return state
+}
+
+// Keeps reports whether this node has connections of a VIP that it has handed over.
+func (t *Tracker) Keeps(vip netip.Addr) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.keeping[vip] != nil
+}
+
+// Report returns what the heartbeat says about the handovers.
+func (t *Tracker) Report() (report model.HandoverReport) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for vip, kept := range t.keeping {
+		if kept.isOpen && !kept.Ending {
+			report.Keeping = append(report.Keeping, model.KeptVIP{VIP: vip, Until: kept.Until.Add(-keepLonger).UTC().Truncate(time.Second)})
+		}
+	}
+	for vip := range t.passing {
+		if t.passesOpenConnections(vip) {
+			report.Passing = append(report.Passing, vip)
+		}
+	}
+	slices.SortFunc(report.Keeping, func(a, b model.KeptVIP) int { return a.VIP.Compare(b.VIP) })
+	slices.SortFunc(report.Passing, netip.Addr.Compare)
+	report.Truncated = max(len(report.Keeping), len(report.Passing)) > maxReported
+	report.Keeping, report.Passing = report.Keeping[:min(len(report.Keeping), maxReported)], report.Passing[:min(len(report.Passing), maxReported)]
+	return report
+}
+
+// Run probes the paths and ends the handovers, until the context ends.
+func (t *Tracker) Run(ctx context.Context) {
+	for {
+		t.mu.Lock()
+		next, wake := time.After(tickEvery), t.wake
+		if t.isIdle() {
+			next = nil
+		} else {
+			wake = nil
+		}
+		t.mu.Unlock()
+		select {
+		case <-ctx.Done():
+			return
+		case <-wake:
+		case <-next:
+		}
+		kept, passed := t.checkKeeping(ctx), t.checkPassing(ctx)
+		if kept || passed {
+			t.config.Notify()
+		}
+	}
+}
+
+// doubt measures for how long the other node of a handover has not reported it.
+type doubt struct {
+	since   time.Time // zero while the node reports the handover
+	isAlive bool
+}
+
+func (d *doubt) update(now time.Time, isReported, isAlive bool) {
+	switch {
+	case isReported:
+		d.since = time.Time{}
+	case d.since.IsZero(), isAlive != d.isAlive:
+		d.since = now
+	}
+	d.isAlive = isAlive
+}
+
+func (d *doubt) isTooLong(now time.Time) bool {
+	limit := absentFor
+	if d.isAlive {
+		limit = reportWithin
+	}
+	return !d.since.IsZero() && now.Sub(d.since) >= limit
+}

@@ -1,0 +1,39 @@
+package election
+
+import "time"
+
+// recentHandover is how long LastHandover reports a handover. A node that binds the VIP later has had it in between.
+const recentHandover = 10 * time.Second
+
+// LastHandover returns the old and the new holder of a VIP if the old holder has just handed the VIP over. Both are empty
+// if the VIP has failed over, or has not moved since this speaker started.
+func (s *State) LastHandover(now Instant, vip string) (from, to string) {
+	lease := s.view.Leases[vip]
+	from, to = lease.Author.Node, lease.Holder.Node
+	if replaced := s.newHoldersByOldHolder.replacedHoldersOfVIP(vip, lease); len(replaced) > 0 {
+		from = replaced[len(replaced)-1].Node
+	}
+	// A speaker that hands many VIPs over in one write goes on with a new epoch, and a speaker that was marked as failed has none.
+	isPlanned := s.view.Peers[from].Epoch != ""
+	if from == s.view.Self.Node {
+		_, isPlanned = s.view.HandoverStartByVIP[vip]
+	}
+	isRecent := lease.SeenAt > s.firstDecisionAt && now < lease.SeenAt.Add(recentHandover)
+	if !isPlanned || !isRecent || to == "" || to == from {
+		return "", ""
+	}
+	return from, to
+}
+
+// signalNewHolderOfOwnVIP notifies the speaker when a VIP of this node gets another holder, because LastHandover changes then.
+func (s *State) signalNewHolderOfOwnVIP(before, now Identity) {
+	if self := s.view.Self.Node; before.Node == self && now.Node != self {
+		s.pendingSignals.StatusChanged = true
+	}
+}
+
+// LastHandover returns the old and the new holder of a VIP if the old holder has just handed the VIP over.
+func (e *Elector) LastHandover(vip string) (from, to string) {
+	e.updateState(func(now Instant) { from, to = e.electionState.LastHandover(now, vip) })
+	return from, to
+}
