@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -56,7 +57,8 @@ func runRebalance(ctx context.Context, out io.Writer, mover *move.Mover, pool st
 	fmt.Fprintf(out, "%d of %d VIPs will move:\n", len(moves), len(mover.Facts.VIPs))
 	for _, planned := range moves {
 		vip := mover.Cluster.VIP(planned.VIP)
-		fmt.Fprintf(out, "  %s from %s to %s%s\n", vip.Spec.Address, mover.Cluster.Holder(planned.VIP), planned.To.Node, move.Caveat(vip))
+		from, to := mover.Cluster.Holder(planned.VIP), planned.To.Node
+		fmt.Fprintf(out, "  %s from %s to %s%s\n", vip.Spec.Address, from, to, mover.Cluster.MoveCaveat(vip, from, to, time.Time{}))
 	}
 	if dryRun {
 		return nil

@@ -48,6 +48,7 @@ func (a Answer) Write(w io.Writer) error {
 		{"No session", exclusionLines(a.Unrouted)},
 		{"No route", exclusionLines(a.Withheld)},
 		{"Moved", singleLine(a.moved())},
+		{"Old holder", a.oldHolderLines()},
 		{"Move to", singleLine(a.moveTo())},
 		{a.nextTitle(), singleLine(a.next())},
 		{"Inactive", singleLine(a.inactive())},
