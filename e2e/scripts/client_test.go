@@ -29,9 +29,10 @@ type client struct {
 	openConnections map[model.Frontend][]*connection
 	holders         map[netip.Addr][]string // at the last look
 
-	subscribers []*subscriber
-	portsUsed   uint16
-	lateTickles int // sent to other hosts by nodes that no longer had the VIP
+	subscribers     []*subscriber
+	portsUsed       uint16
+	activePortsUsed int
+	lateTickles     int // sent to other hosts by nodes that no longer had the VIP
 }
 
 type neighbour struct {

@@ -13,14 +13,22 @@ import (
 )
 
 // connectionTable is what conntrack and IPVS of one kernel know of the clients that only wait. The world's mu guards it.
-type connectionTable struct{ entries []tableEntry }
+type connectionTable struct {
+	entries []tableEntry
+	counted []backendKey // at the last syncWithIPVS
+}
 
 type tableEntry struct {
 	model.Connection
 	service   model.Frontend // zero: IPVS does not know the connection
 	untracked bool           // conntrack does not
 	counted   bool           // see openIdleConnections
+	// passedTo is the backend in IPVS of a passed connection. kept is true once a new holder has passed a packet to this node.
+	passedTo netip.AddrPort
+	kept     bool
 }
+
+func (e tableEntry) ipvsBackend() netip.AddrPort { return cmp.Or(e.passedTo, e.Backend) }
 
 func (e tableEntry) isBalanced() bool { return e.service.Addr.IsValid() }
 
@@ -46,10 +54,15 @@ func (t *connectionTable) remove(match func(tableEntry) bool) {
 func (t *connectionTable) syncWithIPVS(servers *ipvs.Fake) {
 	t.remove(func(e tableEntry) bool {
 		server, _, _ := servers.VirtualService(e.service)
-		return e.isBalanced() && !slices.ContainsFunc(server.Backends, func(b model.Backend) bool { return b.Addr == e.Backend })
+		return e.isBalanced() && !slices.ContainsFunc(server.Backends, func(b model.Backend) bool { return b.Addr == e.ipvsBackend() })
 	})
+	for _, key := range t.counted {
+		servers.Connect(key.service, key.backend, 0)
+	}
+	t.counted = nil
 	for _, e := range t.entries {
 		if e.counted && e.isBalanced() {
+			t.counted = append(t.counted, backendKey{e.service, e.Backend})
 			servers.Connect(e.service, e.Backend, 1)
 		}
 	}
@@ -111,7 +124,7 @@ type flushingTable struct {
 func (f flushingTable) Flush(stale model.StaleFlows) error {
 	f.process.locked(func() {
 		f.kernel.connections.remove(func(e tableEntry) bool {
-			toLastHolder := !f.process.dead && e.Backend == e.To && slices.Contains(stale.Bound, e.To.Addr())
+			toLastHolder := !f.process.dead && e.Backend == e.To && !e.Passed && slices.Contains(stale.Bound, e.To.Addr())
 			if toLastHolder && stale.Redirected != nil {
 				stale.Redirected(e.Connection)
 			}

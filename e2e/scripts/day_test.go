@@ -167,7 +167,7 @@ func (d *dayRun) keepConnections() {
 		c.updateState()
 		switch {
 		case !d.hasPod(c), c.broken != nil && d.continuesElsewhere(c):
-			c.setIPVSCount(0)
+			c.close()
 		case c.broken != nil:
 			d.result.connectionBroke = true
 			d.record("a connection to %v broke: %v", c.vip, c.broken)
@@ -190,7 +190,10 @@ func (d *dayRun) openNewConnections(f model.Frontend) {
 			opened = []*connection{{entryNode: n, vip: f.Addr}}
 		}
 		for _, c := range opened {
-			if !slices.ContainsFunc(d.openConnections, func(old *connection) bool { return *old == *c }) {
+			isSame := func(old *connection) bool {
+				return old.entryNode == c.entryNode && old.vip == c.vip && old.service == c.service && old.backend == c.backend
+			}
+			if !slices.ContainsFunc(d.openConnections, isSame) {
 				d.openConnections = append(d.openConnections, c)
 			}
 		}

@@ -158,6 +158,14 @@ func (p *scriptRun) clusterFaultCommands() map[string]command {
 			p.podsWithPolicy = addressSet(args)
 			return nil
 		}),
+		"strict-conntrack": altering("[NODE...]", func(args []string) error {
+			p.strictConntrack = args
+			return nil
+		}),
+		"filter": altering("[ADDRESS...]", func(args []string) error {
+			p.filteredClients = addressSet(args)
+			return nil
+		}),
 		"rule": altering("[ADDRESS...]", func(args []string) error {
 			p.firewalledAddresses = addressSet(args)
 			return nil
@@ -254,6 +262,8 @@ func damageKernelState(n *node, args []string) (err error) {
 	case "nft":
 		k.tableDeleted.Store(true)
 		k.table.Vanish()
+	case "conntrack":
+		n.locked(func() { k.connections.remove(func(e tableEntry) bool { return e.Passed }) })
 	case "addresses":
 		k.addresses.Expire(must(k.addresses.Bound())...)
 	case "ipvs":
@@ -261,5 +271,5 @@ func damageKernelState(n *node, args []string) (err error) {
 			must(k.ipvs.Apply([]ipvs.Change{{Op: ipvs.DeleteService, Frontend: frontend}}))
 		}
 	}
-	return checkOneOf(args[0], "nft", "addresses", "ipvs")
+	return checkOneOf(args[0], "nft", "addresses", "ipvs", "conntrack")
 }

@@ -66,7 +66,12 @@ func (t guardedTable) Apply(ctx context.Context, from, to model.NodeState) error
 }
 
 func (t guardedTable) afterWrite() {
-	t.kernel.tableDeleted.Store(false)
+	wasDeleted := t.kernel.tableDeleted.Swap(false)
+	t.process.locked(func() {
+		if !t.process.dead {
+			t.kernel.handovers.follow(t.kernel.table.State().Handovers, wasDeleted)
+		}
+	})
 	t.process.checkGuards(t.kernel)
 }
 

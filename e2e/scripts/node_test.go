@@ -143,6 +143,7 @@ type kernel struct {
 	tableDeleted atomic.Bool
 
 	connections *connectionTable
+	handovers   *handoverSets
 
 	mu          sync.Mutex
 	expiresAt   map[model.Binding]time.Time
@@ -152,7 +153,7 @@ type kernel struct {
 func newKernel(n *node) *kernel {
 	k := &kernel{
 		table: nftables.NewFake(), ipvs: ipvs.NewFake(), addresses: netif.NewFake(n.links()...),
-		counters: newKernelCounters(), connections: &connectionTable{}, expiresAt: map[model.Binding]time.Time{},
+		counters: newKernelCounters(), connections: &connectionTable{}, handovers: newHandoverSets(), expiresAt: map[model.Binding]time.Time{},
 	}
 	k.syncWithNode(n)
 	return k
@@ -176,13 +177,14 @@ func (k *kernel) syncWithNode(n *node) {
 
 func (k *kernel) clone(n *node) *kernel {
 	c := newKernel(n)
-	c.counters, c.connections = k.counters, k.connections
+	c.counters, c.connections, c.handovers = k.counters, k.connections, k.handovers
 	if len(k.table.List().Parts) > 0 {
 		c.table = nftables.NewFake(k.table.State())
 	}
 	c.ipvs = ipvs.NewFake(must(k.ipvs.VirtualServices())...)
 	c.syncWithNode(n)
 	must(c.addresses.SyncNextHops(k.addresses.NextHops()))
+	must(c.addresses.SyncHandoverRoutes(keepingOf(k.addresses.Successors())))
 	bound := must(k.addresses.Bound())
 	c.addresses.Bind(bound, time.Second)
 	must(c.addresses.Route(k.addresses.Routed(), time.Second))

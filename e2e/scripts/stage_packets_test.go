@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -257,11 +258,11 @@ func (j *packetTrace) keepConnection() {
 	if c := j.connections[f]; c != nil {
 		c.updateState()
 		if c.broken != nil {
-			j.reply.Broken = stories.Break{Backend: c.brokenBackend(), Why: c.broken.Error()}
+			j.reply.Broken = stories.Break{Backend: c.brokenBackend(), Why: c.broken.Error(), Waited: c.hangsFor()}
 		} else if j.staysOpen(c) {
 			return
 		}
-		c.setIPVSCount(0)
+		c.close()
 	}
 	j.connections[f] = j.firstConnection
 }
@@ -275,8 +276,18 @@ func (c *namedConnection) brokenBackend() string {
 	return c.name
 }
 
+// keptAfterMove is how long the client keeps a connection through an old holder. It outlasts the time in which both holders
+// must confirm the handover. Five minutes would make stories slow.
+const keptAfterMove = 15 * time.Second
+
 // staysOpen reports whether both ends keep a connection. The client leaves a backend that an edit has replaced.
 func (j *packetTrace) staysOpen(c *namedConnection) bool {
+	if !c.hangsSince.IsZero() {
+		return true
+	}
+	if !c.movedAt.IsZero() && time.Since(c.movedAt) > keptAfterMove {
+		return false
+	}
 	weight, _ := c.weight()
 	isWanted := weight > 0 || j.isDraining(c.name) || len(j.faults) > 0
 	return isWanted && !j.silentBackends[c.backend.Addr()]

@@ -2,6 +2,7 @@ package scripts
 
 import (
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -41,6 +42,10 @@ func (p *scriptRun) subscriberCommands() map[string]command {
 	}
 	return map[string]command{
 		"subscribe": onHosts("FRONTEND", p.subscribe), "subscribers": onHosts("STATE", p.expectOutcome),
+		"publish": silentCommand("HOST", func(args []string) (err error) {
+			p.locked(func() { err = p.publish(args[0]) })
+			return err
+		}),
 		"no-late-tickles": silentCommand("", p.expectNoLateTickles),
 	}
 }
@@ -110,8 +115,8 @@ func (w *world) subscribe(frontend, host string) error {
 	return nil
 }
 
-// routeSubscriber returns the node that takes the next packet of a subscriber, with the entry that it has or would make.
-func (w *world) routeSubscriber(s *subscriber) (n *node, entry tableEntry, answered bool) {
+// holderFor returns the node that takes the next packet of a subscriber, or nil.
+func (w *world) holderFor(s *subscriber) (n *node) {
 	vip := s.To.Addr()
 	if ways := w.entryNodes(vip); s.node != nil && s.node.kernel != nil && s.node.isLocal(vip) {
 		n = s.node
@@ -119,6 +124,14 @@ func (w *world) routeSubscriber(s *subscriber) (n *node, entry tableEntry, answe
 		n = ways[int(s.Client.Port())%len(ways)]
 	}
 	if n == nil || !n.isLinkUpTo(vip) || !n.isLocal(vip) {
+		return nil
+	}
+	return n
+}
+
+// routeSubscriber returns the node that takes the next packet of a subscriber, with the entry that it has or would make.
+func (w *world) routeSubscriber(s *subscriber) (n *node, entry tableEntry, answered bool) {
+	if n = w.holderFor(s); n == nil {
 		return nil, entry, false
 	}
 	if known, found := n.kernel.connections.find(s.Client, s.To); found && known.Backend != s.To {
@@ -134,27 +147,70 @@ func (s *subscriber) continuesWith(e tableEntry) bool {
 	return e.Backend == s.Backend && e.SourceIP == s.SourceIP
 }
 
-// answerTickle sends the ACK of a subscriber.
-func (w *world) answerTickle(s *subscriber) {
+func (s *subscriber) segment() segment { return segment{client: s.Client, to: s.To, home: s.node} }
+
+// sendACK follows a packet of a subscriber.
+func (w *world) sendACK(s *subscriber) fate {
 	n, entry, answered := w.routeSubscriber(s)
-	switch {
-	case s.wasReset || !answered:
-	case s.continuesWith(entry):
-		n.kernel.connections.add(entry)
-	default:
+	if n == nil {
+		return getsLost
+	}
+	switch at, result := n.receiveFromClient(s.segment()); {
+	case result == arrives:
+		n = at
+		entry, _ = at.kernel.connections.find(s.Client, s.To)
+	case result != notPassed:
+		return result
+	case !answered:
+		return getsLost
+	}
+	if !s.continuesWith(entry) {
+		return getsReset
+	}
+	n.kernel.connections.add(entry)
+	return arrives
+}
+
+func (w *world) answerTickle(s *subscriber) {
+	if !s.wasReset && w.sendACK(s) == getsReset {
 		s.wasReset = true
+		w.closePassed(s.Client)
 	}
 }
 
+// subscriberOutcome tries the next packet of a subscriber, and undoes its effects.
 func (w *world) subscriberOutcome(s *subscriber) string {
-	_, entry, answered := w.routeSubscriber(s)
-	switch {
-	case s.wasReset:
+	if s.wasReset {
 		return "reset"
-	case answered && s.continuesWith(entry):
+	}
+	for _, n := range w.nodes {
+		if k := n.kernel; k != nil {
+			entries, unproven := slices.Clone(k.connections.entries), maps.Clone(k.handovers.unproven)
+			defer func() { k.connections.entries, k.handovers.unproven = entries, unproven }()
+		}
+	}
+	if w.sendACK(s) == arrives {
 		return "served"
 	}
 	return "untold"
+}
+
+// publish lets the backends send a message to the subscribers of a host. It fails unless all messages arrive.
+func (w *world) publish(host string) error {
+	for _, s := range w.client.subscribers {
+		if s.host != host {
+			continue
+		}
+		i := slices.IndexFunc(w.nodes, func(n *node) bool { return n.kernel != nil && n.hasBackendFor(s.segment()) })
+		if i < 0 {
+			return fmt.Errorf("no node has the connection from %s", s.Client)
+		}
+		entry, _ := w.nodes[i].kernel.connections.find(s.Client, s.To)
+		if _, result := w.nodes[i].answer(s.segment(), arrives, entry.kept); result != arrives {
+			return fmt.Errorf("the message to %s got lost", s.Client)
+		}
+	}
+	return nil
 }
 
 func (w *world) expectOutcome(want, host string) error {

@@ -50,7 +50,7 @@ func (t tickleKernel) Tracked(_ time.Time, visit func(model.Connection)) (bool, 
 func (t tickleKernel) Balanced(_ time.Time, visit func(model.Connection)) (bool, error) {
 	for _, e := range t.entries() {
 		if e.isBalanced() {
-			visit(model.Connection{Client: e.Client, To: e.To, Backend: e.Backend})
+			visit(model.Connection{Client: e.Client, To: e.To, Backend: e.ipvsBackend()})
 		}
 	}
 	return true, nil
@@ -109,6 +109,11 @@ func (t tickleKernel) DestroySockets(match func(model.Socket) bool) (destroyed i
 func (t tickleKernel) Send(from, to netip.AddrPort) error {
 	n := t.process.node
 	t.runIfActive(func() {
+		// The tickle of an old holder leaves the cluster at the new holder.
+		n := n.routeReply(segment{client: to, to: from, home: n.hostOf(to.Addr())}, false, !n.isLocal(from.Addr()))
+		if n == nil {
+			return
+		}
 		leavesNode := n.hostOf(to.Addr()) != n && to.Addr() != from.Addr()
 		entry, _ := n.kernel.connections.find(to, from)
 		if leavesNode && !n.isLocal(from.Addr()) && !entry.DNAT { // the replies of kube-proxy leave from the VIP anyway

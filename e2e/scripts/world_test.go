@@ -39,6 +39,7 @@ type world struct {
 	candidates          int      // the flag of speakers that start
 	flags               []string // their other flags
 	verbosity           int      // of their logs
+	strictConntrack     []string // the nodes on which nf_conntrack_tcp_loose is 0
 	twoNetworks         bool     // set before the first node
 	apiDown             bool
 	controlPlaneNodes   []*node   // have the API servers and the members of etcd; none: these run elsewhere
@@ -52,6 +53,7 @@ type world struct {
 	silentBackends      map[netip.Addr]bool // backends that do not answer
 	firewalledAddresses map[netip.Addr]bool // all firewalls have a rule against them, which stops no packet
 	podsWithPolicy      map[netip.Addr]bool // pods that answer no checks of other nodes
+	filteredClients     map[netip.Addr]bool // the switch drops their packets if a node sends them
 	router              router
 	lanSwitch           networkSwitch
 	client              client

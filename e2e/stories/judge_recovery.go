@@ -12,6 +12,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/client-go/dynamic"
+
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 // clusterSnapshot is the state of a cluster at rest, as lines.
@@ -27,6 +29,7 @@ func (d *runner) checkRecovery(story Story, lasting []Event) {
 	for d.verdict.Promise == "" && d.isRecovering() {
 		d.playSteps(lasting, second)
 	}
+	d.awaitOldHolders(lasting)
 	if d.verdict.Promise != "" {
 		return
 	}
@@ -59,6 +62,25 @@ func (d *runner) checkRecovery(story Story, lasting []Event) {
 	epilogue, length := story.epilogue()
 	d.playSteps(append(epilogue, lasting...), length)
 	d.checkRemoval(lasting)
+}
+
+var handoverLine = regexp.MustCompile(`\b(kept|predecessors)[46]\b`)
+
+// awaitOldHolders waits until the old holders of VIPs have finished their connections, and have flushed the rest.
+func (d *runner) awaitOldHolders(lasting []Event) {
+	const flushTime = 5 * second
+	takesPart := func(node string) bool { return slices.ContainsFunc(d.stage.Kernel(node), handoverLine.MatchString) }
+	counted := d.verdict.Requests
+	d.verdict.Requests = NewTally()
+	defer func() { d.verdict.Requests = counted }()
+	for end := d.now + model.HandoverPeriod + 2*recoveryTime; d.verdict.Promise == "" && slices.ContainsFunc(d.members, takesPart); {
+		if d.now > end {
+			d.reportViolation("recovers", "a handover has not ended after five minutes")
+		}
+		if d.playSteps(lasting, second); !slices.ContainsFunc(d.members, takesPart) {
+			d.playSteps(lasting, flushTime)
+		}
+	}
 }
 
 // checkHolders wants each VIP on one node, which its status names.
