@@ -26,6 +26,17 @@ var ablations = []ablation{
 
 // BenchmarkAblation shows what keeps Masquerade from the limit of BenchmarkLimit. The holder loses its speaker, and then one
 // group of rules after the other. The lab is of no use afterwards.
+//
+// The first three groups of rules must stay:
+//   - Replies need their source restored if two IPVS services share a backend. The second may be another program's.
+//   - The routing rule for table 7477 lets a firewall's reverse path filter pass the policy loop, and such a filter may
+//     start at any time. Any routing rule slows the kernel's route lookup, even after its removal.
+//   - The loop's base chains could attach to the ingress of veth-fl-in instead. But a saved ruleset with that chain
+//     does not load at boot, while the device is missing (seen on Linux 5.10). Nor can the chains be merged, because
+//     each must run before or after certain chains of other programs.
+//
+// Fairlead also leaves net.ipv4.vs.snat_reroute alone. With the value 0 replies are faster, but IPVS does not route
+// them by the VIP as source.
 func BenchmarkAblation(b *testing.B) {
 	s, ctx := connect(b)
 	if nodes, err := s.Nodes(ctx); err != nil || len(nodes) != packetNodes {

@@ -47,6 +47,16 @@ type growingCluster struct {
 
 // BenchmarkManyServices compares FAIRLEAD_SERVICES Services with ten (make bench-many). Two nodes share the VIPs, and lose
 // their power in turn. It uses Masquerade if the kernel has IPVS, and otherwise ServiceProxy. It needs a lab of its own.
+//
+// Profiles of the run in docs/performance.md show these costs:
+//   - Failover: the kernel needs about 0.1 s of CPU time to add 1,000 addresses, and their gratuitous ARP takes 0.14 to
+//     0.2 s.
+//   - CPU: renewing the lifetimes of 1,000 VIPs takes 45 % of a holder's time, the election 26 %, and the garbage
+//     collector 16 %. The rates of renewals and of gratuitous ARP are fixed, because both end a split brain.
+//   - Memory: each candidate keeps the objects and the plans of all VIPs. A holder has a live heap of 22 MB.
+//   - Creating 2,000 Services at once takes 22 s even without Fairlead. With it, the API server and etcd take about 60
+//     % of the two CPUs. The three speakers take a quarter, because each batch of changes makes them pass over all
+//     VIPs.
 func BenchmarkManyServices(b *testing.B) {
 	s, _ := connectForFailover(b)
 	many := scenario.EnvNumber(b, "FAIRLEAD_SERVICES", 2000)

@@ -56,6 +56,13 @@
 //   - A new address or port that depends on an invalid value waits.
 //   - Nothing is guessed, and no previous version is kept in memory, so a restart changes nothing.
 //
+// It follows that:
+//   - An invalid annotation can also freeze a setting that came from the pool or another annotation. The three
+//     annotations that choose backends count as one value.
+//   - If a pool's backends.kind changes while its backend addresses or selector are invalid, ports keep their backends,
+//     or close if serviceBackends forbids those.
+//   - While a ConfigMap line has an invalid Service name, other Services cannot be removed from its address.
+//
 // # Limits
 //
 // The controller never changes a node or the holder of a VIP, and never deletes a VIP object that a user created. In

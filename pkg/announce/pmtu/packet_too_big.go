@@ -5,6 +5,8 @@
 // reaches a node that does not have the connection. If IPVS on this node does not consume the error, it is forwarded to
 // all other nodes that announce the VIP. Their kernels restore the VIP as its destination
 // (pkg/datapath/nftables/rules/pmtu.nft), and the node that has the connection passes the error to the backend.
+//
+// The sysctl schedule_icmp of IPVS is no alternative, because it would work only with the forwarding mode Transparent.
 package pmtu
 
 import (

@@ -27,7 +27,7 @@ const (
 )
 
 // different lists the keywords that the conversion omits although users may notice a change in behavior. It maps each
-// keyword to the reason for omitting it. Each keyword has a row in docs/reference/keepalived.md.
+// keyword to the reason for omitting it.
 var different = byKeyword([]explanation{
 	{"fairlead-lb does not authenticate the heartbeats between its hosts. " +
 		"In the firewall, allow UDP port 7476 only from those hosts", "authentication auth_hmac"},

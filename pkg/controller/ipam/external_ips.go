@@ -12,7 +12,7 @@ import (
 // kube-proxy intercepts connections to an address in spec.externalIPs of a Service, so another Service would not work
 // on that address. But any tenant can put any addresses into this field. The field therefore never takes an address
 // away from a Service, and a pool holds back only a few listed addresses for each namespace. The other listed addresses
-// are allocated last.
+// are allocated last. If a pool holds an address back for several namespaces, none of them gets it.
 
 const (
 	// MaxExternalIPs is the number of entries in a Service's spec.externalIPs that are considered. The rest are

@@ -1,6 +1,9 @@
 // Package drain tracks connection draining: backends that get no new connections but keep their established ones. It
 // counts their connections in IPVS, and probes pods that are no longer in any EndpointSlice. Package plan uses the
 // results to decide when to remove a backend.
+//
+// A standby does not know the holder's connections, so it keeps a draining backend until the deadline. The scheduler mh
+// then chooses the same backends on both nodes.
 package drain
 
 import (

@@ -20,6 +20,10 @@ import (
 //
 // The node recovers when its speaker or a backend answers, or two minutes after its kernel has started to answer.
 //
+// A node that fails pings is not dead if it answers in the other IP family, answers a keepalive, accepts or refuses a
+// connection to the speaker's TCP port, or has a backend that accepts a connection. Pings are used because keepalives
+// need a running speaker, and the kernel limits its ICMP errors to one a second.
+//
 // A stopped speaker alone never makes a node dead, because the node's pods still work. It only makes the node's VIPs
 // move: see failure_detection.go in package election.
 func (p Peer) Dead() bool {
