@@ -101,7 +101,7 @@ nav:
       - reference/failover-limits.md
       - reference/move-limits.md
       - reference/test.md
-      - What convert makes of each field: reference/convert.md
+      - What convert carries over: reference/convert.md
       - reference/glossary.md
       - performance.md
       - reference/conformance.md

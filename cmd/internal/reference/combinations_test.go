@@ -34,12 +34,6 @@ var settingNames = map[compat.Settings]string{
 	compat.Isolated:        "the isolated datapath",
 }
 
-// withoutValues replaces the placeholders for a Service's values in a message with general words.
-var withoutValues = strings.NewReplacer(
-	"backends of kind %s", "such backends", "the backends are of kind %s, but ", "", ", but the scheduler is %s", "",
-	"forwarding mode %s", "this forwarding mode", "Service %s", "the Service",
-)
-
 func namesOf(settings compat.Settings) (names []string) {
 	for one := compat.Settings(1); one < compat.All; one <<= 1 {
 		if settings&one != 0 {
@@ -63,14 +57,19 @@ func TestReferenceHasAllCombinations(t *testing.T) {
 	}
 	all := namesOf(compat.All &^ compat.NodePorts) // NodeBackends already includes NodePorts
 	page := "# Which settings work together\n\n<!-- make reference generates this page from pkg/model/compat. -->\n\n" +
-		"Any two of these settings work together, unless a table below names them: " + strings.Join(all, ", ") + ".\n"
+		"Any two of these settings work together, unless a table below names them: " + strings.Join(all, ", ") + ".\n\n" +
+		"The Service's condition gives the reason and the remedy for each pair that applies to it.\n"
 	for verdict, heading := range []string{
 		compat.Refused: "Refused\n\nThe setting in the first column does not apply. In `lb.yaml` the pair is an error.",
 		compat.Warned: "Works with a warning\n\nThe Service's condition has the reason `NotAsWished`. " +
 			"`kubectl fairlead why` and `test` show the warning, and `lb.yaml` gets a note.",
 		compat.Noted: "Works with a loss\n\nThe message of the Service's condition names the loss.",
 	} {
-		page += "\n## " + heading + "\n" + table("setting", "with", "why", "remedy")
+		columns := []string{"setting", "with", "effect"}
+		if verdict == int(compat.Refused) {
+			columns = columns[:2] // the heading states the effect
+		}
+		page += "\n## " + heading + "\n" + table(columns...)
 		for _, rule := range compat.Table {
 			if int(rule.Verdict) != verdict {
 				continue
@@ -82,12 +81,12 @@ func TestReferenceHasAllCombinations(t *testing.T) {
 			if rule.Unless != 0 {
 				with += ". Except with " + anyOf(rule.Unless)
 			}
-			why := rule.Why.For()
-			page += row(anyOf(rule.Setting), with, withoutValues.Replace(why.Sentence()), withoutValues.Replace(why.Remedy()))
+			cells := []string{anyOf(rule.Setting), with, rule.Why.For().Sentence()}
+			page += row(cells[:len(columns)]...)
 		}
 	}
 	if strings.Contains(page, "%s") {
-		t.Fatalf("a message has a placeholder: add it to withoutValues:\n%s", page)
+		t.Fatalf("a message has a placeholder for the value of a Service:\n%s", page)
 	}
 	checkFile(t, top+"/docs/reference/combinations.md", page)
 }

@@ -16,7 +16,8 @@ import (
 
 const sysctlsIntro = `
 Speakers and ~fairlead-lb~ set these sysctls, and most of them affect the whole node. The controller, the relay and the manifests set none.
-[~fairlead-speaker check~](../start/requirements.md#check-a-node) shows whether a node has the basic values.
+[~fairlead-speaker check~](../start/requirements.md#check-a-node) shows whether a node has the basic values, and
+[the source](../../pkg/datapath/sysctl/list.go) gives the reason for each.
 
 The column "when" describes a speaker, and "with IPVS" means that the kernel has IPVS. ~fairlead-lb~ sets
 [only what its VIPs need](../tasks/standalone.md#what-changes-on-a-host). The [isolated datapath](../operate/isolated.md) sets the
@@ -50,11 +51,11 @@ Most sysctls stay set when no VIP needs them any longer. A speaker records the o
 
 // TestReferenceHasAllSysctls lists what package sysctl declares.
 func TestReferenceHasAllSysctls(t *testing.T) {
-	rows, staying := table("sysctl", "value", "when", "reason", "effect on other traffic"), ""
+	rows, staying := table("sysctl", "value", "when", "effect on other traffic"), ""
 	var above []string
 	for _, entry := range sysctl.List() {
-		cells := []string{"`" + entry.Name + "`", entry.Value, entry.When, entry.Reason, entry.Effect}
-		if slices.Contains(cells, "") {
+		cells := []string{"`" + entry.Name + "`", entry.Value, entry.When, entry.Effect}
+		if entry.Reason == "" || slices.Contains(cells, "") {
 			t.Errorf("%s needs a value, a time, a reason and an effect: %+v", entry.Name, entry)
 		}
 		rows += row(withoutRepeats(cells, above)...)
