@@ -50,6 +50,7 @@ func (s *Speaker) planHandovers(ctx context.Context, state *model.NodeState, sta
 	view := handover.View{
 		VIPs: state.VIPs, Bindings: state.Bindings, LacksAPI: status.LacksAPI,
 		Leaving: map[netip.Addr]bool{}, From: map[netip.Addr]netip.Addr{}, To: map[netip.Addr]netip.Addr{},
+		Holder: func(vip netip.Addr) string { return s.elector.ActingHolder(viprequest.VIPName(vip)).Node },
 		Peer: func(addr netip.Addr) handover.Peer {
 			return handoverPeer(status.Peers.Find(nodeByAddress()[addr]), addr)
 		},

@@ -53,6 +53,8 @@ type round struct {
 	number    int
 	startedAt time.Time
 	isUsed    bool
+	// vips have used the service. IPVS and conntrack remember their passed connections for as long as it exists.
+	vips map[netip.Addr]bool
 }
 
 func (p *passing) isRunning() bool { return p.cause == "" }
@@ -86,8 +88,10 @@ func (t *Tracker) startPassing(vip, from netip.Addr, now time.Time) {
 	})
 	t.passing[vip] = append(others, next)
 	if t.rounds[from] == nil {
-		t.rounds[from] = &round{startedAt: now}
+		t.rounds[from] = &round{startedAt: now, vips: map[netip.Addr]bool{}}
 	}
+	t.mustListClients = t.mustListClients || t.rounds[from].vips[vip]
+	t.rounds[from].vips[vip] = true
 }
 
 func (t *Tracker) updatePassing(view View, now time.Time) {
@@ -99,11 +103,13 @@ func (t *Tracker) updatePassing(view View, now time.Time) {
 	t.removePassing(func(p *passing) bool {
 		isBound, kept := model.Binds(view.Bindings, p.VIP), t.keeping[p.VIP]
 		p.Ports = view.VIPs.Find(p.VIP).HandoverPorts()
-		p.isPaused = !isBound && kept == nil || kept != nil && kept.Via == p.To
 		p.follow(view.Peer(p.To), view.LacksAPI, now)
+		isBypassed := !isBound && (kept == nil || kept.Via == p.To)
+		hasReturned := !isBound && p.node != "" && view.Holder(p.VIP) == p.node // perhaps by way of other nodes
+		p.isPaused = isBypassed || hasReturned || kept != nil && kept.Via == p.To
 		// A restarted speaker may not know yet that it holds the VIP.
 		isStarting := p.wasLoaded && now.Sub(p.startedAt) < reportWithin
-		return p.isPaused && !isBound && !isStarting
+		return isBypassed && !isStarting
 	})
 }
 
@@ -114,7 +120,7 @@ func (p *passing) follow(old Peer, lacksAPI bool, now time.Time) {
 	isReported := old.Alive && (isListed || old.Report.Truncated)
 	p.isConfirmed = p.isConfirmed || isReported
 	// A node's kernel needs no speaker to finish its connections, and the probes show whether it does.
-	p.doubt.update(now, isReported || lacksAPI || !old.Alive && len(p.proven) > 0, old.Alive)
+	p.doubt.update(now, isReported || lacksAPI || !old.Alive && p.hasProvenClient(), old.Alive)
 	if !p.isConfirmed && !old.OnLink && p.isRunning() { // it has lost its carrier, or its speaker is stopping
 		p.cause = NotKept
 	}
@@ -234,7 +240,7 @@ func (t *Tracker) sendDuePrompts() {
 func (t *Tracker) startRounds(now time.Time) (started bool) {
 	for _, r := range t.rounds {
 		if r.isUsed && now.Sub(r.startedAt) >= roundEvery {
-			*r, started = round{number: r.number + 1, startedAt: now}, true
+			*r, started = round{number: r.number + 1, startedAt: now, vips: r.vips}, true
 		}
 	}
 	return started

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/netip"
+	"slices"
 	"time"
 
 	"k8s.io/klog/v2"
@@ -36,10 +37,9 @@ const (
 
 // prober is the state of the probes that belongs to no single handover. Only Run uses it after Load.
 type prober struct {
-	lastNumber      uint32
-	failedReads     int
-	mustListClients bool // true until the clients of the previous speaker's handovers are known
-	duePrompts      []model.Connection
+	lastNumber  uint32
+	failedReads int
+	duePrompts  []model.Connection
 	// lastOrphans are the connections that have been tickled since the kernel listed them as orphans.
 	lastOrphans map[model.Connection]bool
 }
@@ -81,11 +81,9 @@ func (t *Tracker) probe(ctx context.Context) {
 	kernel := t.config.Kernel
 	unproven, errClients := kernel.UnprovenClients()
 	answers, errAnswers := kernel.AnsweredProbes()
-	err := errors.Join(errClients, errAnswers, t.promptOrphans())
-	if t.mustListClients {
-		connections, errList := kernel.Passed()
-		unproven, err, t.mustListClients = append(unproven, model.Map(connections, clientOf)...), errors.Join(err, errList), errList != nil
-	}
+	earlier, errEarlier := t.listEarlierClients()
+	err := errors.Join(errClients, errAnswers, errEarlier, t.promptOrphans())
+	unproven = append(unproven, earlier...)
 	if err == nil {
 		t.failedReads = 0
 	} else if t.failedReads++; t.failedReads == maxMisses {
@@ -97,6 +95,22 @@ func (t *Tracker) probe(ctx context.Context) {
 			klog.FromContext(ctx).V(2).Info("Cannot probe the path to the previous holder of a VIP", "vip", p.client.To.Addr(), "err", err)
 		}
 	}
+}
+
+// listEarlierClients returns the clients of all passed connections if some are from before a handover's start or the speaker's.
+func (t *Tracker) listEarlierClients() ([]model.PassedClient, error) {
+	t.mu.Lock()
+	isDue := t.mustListClients
+	t.mustListClients = false
+	t.mu.Unlock()
+	if !isDue {
+		return nil, nil
+	}
+	connections, err := t.config.Kernel.Passed()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.mustListClients = t.mustListClients || err != nil
+	return model.Map(connections, clientOf), err
 }
 
 // promptOrphans tickles the clients whose replies this node drops, because conntrack has lost their connections. The
@@ -147,6 +161,11 @@ func (t *Tracker) nextProbes(unproven []model.PassedClient, answered map[uint32]
 		}
 	}
 	return probes
+}
+
+// hasProvenClient reports whether the path works for a client, which may be waiting for the answer to its next probe.
+func (s *clients) hasProvenClient() bool {
+	return len(s.proven) > 0 || slices.ContainsFunc(s.pending, func(c *check) bool { return c.wasProven })
 }
 
 func (s *clients) add(client model.PassedClient) {

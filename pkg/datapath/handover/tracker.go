@@ -81,6 +81,8 @@ type View struct {
 	From, To map[netip.Addr]netip.Addr
 	// Peer returns the node that has an address.
 	Peer func(netip.Addr) Peer
+	// Holder returns the other node that serves a VIP, or "".
+	Holder func(vip netip.Addr) string
 	// LacksAPI is true if the heartbeats of other nodes may be out of date.
 	LacksAPI bool
 }
@@ -105,6 +107,8 @@ type Tracker struct {
 	passing map[netip.Addr][]*passing
 	rounds  map[netip.Addr]*round // by old holder
 	keeping map[netip.Addr]*keeping
+	// mustListClients is true while conntrack may have passed connections whose clients the kernel does not report as unproven.
+	mustListClients bool
 	prober
 }
 
@@ -136,8 +140,9 @@ func (t *Tracker) Load() error {
 		if t.rounds[p.To] == nil {
 			// After an error the rounds begin again. The connections of later backends are then passed anew.
 			service, _, _ := t.config.Kernel.VirtualService(model.Predecessor{Addr: p.To}.Service().Frontend)
-			t.rounds[p.To] = &round{number: model.RoundOf(service), isUsed: true}
+			t.rounds[p.To] = &round{number: model.RoundOf(service), isUsed: true, vips: map[netip.Addr]bool{}}
 		}
+		t.rounds[p.To].vips[p.VIP] = true
 	}
 	t.mustListClients = len(found.Passing) > 0
 	model.Wake(t.wake)

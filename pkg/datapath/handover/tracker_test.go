@@ -1,0 +1,260 @@
+package handover
+
+import (
+	"context"
+	"errors"
+	"net/netip"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// The scripts in e2e/scripts play the life cycle of handovers. These tests have what needs many clients, VIPs or nodes.
+
+var (
+	vip, otherVIP = netip.MustParseAddr("192.0.2.100"), netip.MustParseAddr("192.0.2.101")
+	oldHolder     = netip.MustParseAddr("192.0.2.1")
+)
+
+// fakeNode is a Kernel whose old holder answers the probes of all clients but the filtered ones.
+type fakeNode struct {
+	*Tracker
+	mu        sync.Mutex
+	unproven  []model.PassedClient
+	passed    []model.Connection
+	filtered  map[model.PassedClient]bool
+	readError error
+	answers   []uint32
+	probes    int
+	resets    []Reset
+}
+
+func (n *fakeNode) locked(do func()) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	do()
+}
+
+func (*fakeNode) Handovers() (model.Handovers, error)  { return model.Handovers{}, nil }
+func (*fakeNode) Orphans() ([]model.Connection, error) { return nil, nil }
+
+func (*fakeNode) VirtualService(model.Frontend) (model.VirtualService, bool, error) {
+	return model.VirtualService{}, false, nil
+}
+
+func (*fakeNode) OpenConnections(model.Frontend) (map[netip.AddrPort]int, error) {
+	return map[netip.AddrPort]int{{}: 1}, nil
+}
+
+func (n *fakeNode) UnprovenClients() (clients []model.PassedClient, err error) {
+	n.locked(func() { clients, err, n.unproven = n.unproven, n.readError, nil })
+	return clients, err
+}
+
+func (n *fakeNode) Probe(client model.PassedClient, _ model.Predecessor, number uint32) error {
+	n.locked(func() {
+		if n.probes++; !n.filtered[client] {
+			n.answers = append(n.answers, number)
+		}
+	})
+	return nil
+}
+
+func (n *fakeNode) AnsweredProbes() (numbers []uint32, err error) {
+	n.locked(func() { numbers, n.answers = n.answers, nil })
+	return numbers, nil
+}
+
+func (n *fakeNode) Passed() (passed []model.Connection, err error) {
+	n.locked(func() { passed = n.passed })
+	return passed, nil
+}
+
+func runOnNode(t *testing.T, test func(*testing.T, *fakeNode)) {
+	synctest.Test(t, func(t *testing.T) {
+		n := &fakeNode{}
+		n.Tracker = New(Config{
+			Kernel: n, Notify: func() {}, Prompt: func(string, []model.Connection) {}, Lost: func(...*model.VIP) {},
+			Ended: func(reset Reset) { n.locked(func() { n.resets = append(n.resets, reset) }) },
+		})
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		go n.Run(ctx)
+		test(t, n)
+	})
+}
+
+// addresses returns consecutive addresses.
+func addresses(first string, count int) (all []netip.Addr) {
+	for addr := netip.MustParseAddr(first); len(all) < count; addr = addr.Next() {
+		all = append(all, addr)
+	}
+	return all
+}
+
+// holding returns the view of a node that has just got some VIPs from the old holder, which reports all handovers.
+func holding(vips ...netip.Addr) View {
+	view := View{
+		From: map[netip.Addr]netip.Addr{}, Holder: func(netip.Addr) string { return "" },
+		Peer: func(netip.Addr) Peer {
+			return Peer{Node: "old", Alive: true, OnLink: true, Report: model.HandoverReport{Truncated: true}}
+		},
+	}
+	for _, addr := range vips {
+		view.VIPs = append(view.VIPs, model.Serving(model.VirtualService{Frontend: model.Frontend{Addr: addr, Port: 80, Proto: model.TCP}})...)
+		view.Bindings = append(view.Bindings, model.Binding{Addr: addr})
+		view.From[addr] = oldHolder
+	}
+	return view
+}
+
+// pass lets the kernel pass a connection of each client on.
+func (n *fakeNode) pass(to netip.Addr, isFiltered bool, clients ...netip.Addr) {
+	n.locked(func() {
+		for _, addr := range clients {
+			c := model.Connection{Client: netip.AddrPortFrom(addr, 40000), To: netip.AddrPortFrom(to, 80), Passed: true}
+			n.passed, n.unproven = append(n.passed, c), append(n.unproven, clientOf(c))
+			if n.filtered == nil {
+				n.filtered = map[model.PassedClient]bool{}
+			}
+			n.filtered[clientOf(c)] = isFiltered
+		}
+	})
+}
+
+// after lets time pass, and returns the probes that were sent meanwhile.
+func (n *fakeNode) after(d time.Duration) (probes int) {
+	time.Sleep(d)
+	synctest.Wait()
+	n.locked(func() { probes, n.probes = n.probes, 0 })
+	return probes
+}
+
+func (n *fakeNode) expectResets(t *testing.T, want ...Reset) {
+	t.Helper()
+	n.locked(func() {
+		if !slices.Equal(n.resets, want) {
+			t.Errorf("the resets are %+v, want %+v", n.resets, want)
+		}
+	})
+}
+
+func TestProbesAreLimitedAndWaitingClientsAreNotRefused(t *testing.T) {
+	runOnNode(t, func(t *testing.T, n *fakeNode) {
+		const ticks = 2 * maxMisses
+		n.pass(vip, false, addresses("10.0.0.1", ticks*probesPerTick)...)
+		n.Update(holding(vip))
+		for tick := range ticks {
+			if probes := n.after(min(time.Duration(tick), 1) * tickEvery); probes != probesPerTick {
+				t.Fatalf("tick %d has %d probes, want %d", tick, probes, probesPerTick)
+			}
+		}
+		if probes := n.after(10 * recheckEvery); probes == 0 || probes > 10 {
+			t.Errorf("%d probes after all clients are proven, want one in each period", probes)
+		}
+		if p := n.State().Passing[0]; p.Ending || len(p.Refused) > 0 {
+			t.Errorf("ending: %t, refused clients: %d", p.Ending, len(p.Refused))
+		}
+	})
+}
+
+func TestManyVIPsAreProbedLessOften(t *testing.T) {
+	runOnNode(t, func(t *testing.T, n *fakeNode) {
+		vips := addresses("172.16.0.1", 1000)
+		for _, addr := range vips {
+			n.pass(addr, false, netip.MustParseAddr("10.0.0.1"))
+		}
+		n.Update(holding(vips...))
+		n.after(time.Second)
+		if probes, most := n.after(4*time.Second), int(4*time.Second/recheckPerVIP); probes == 0 || probes > most {
+			t.Errorf("%d probes, want 1 to %d", probes, most)
+		}
+		if report := n.Report(); len(report.Passing) != maxReported || !report.Truncated {
+			t.Errorf("the report has %d VIPs; truncated: %t", len(report.Passing), report.Truncated)
+		}
+	})
+}
+
+func TestTooManyClientsEndAHandover(t *testing.T) {
+	for name, test := range map[string]struct {
+		working, filtered int
+		ends              bool
+	}{
+		"the most refused clients": {1, maxRefused, false},
+		"too many refused clients": {1, maxRefused + 1, true},
+		"too many clients":         {maxClients + 1, 0, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runOnNode(t, func(t *testing.T, n *fakeNode) {
+				n.pass(vip, false, addresses("10.0.0.1", test.working)...)
+				n.pass(vip, true, addresses("10.128.0.1", test.filtered)...)
+				n.Update(holding(vip))
+				n.after(3 * time.Second)
+				if test.ends {
+					n.expectResets(t, Reset{vip, "old", NoAnswer, test.working + test.filtered})
+				} else if p := n.State().Passing[0]; p.Ending || len(p.Refused) != test.filtered {
+					t.Errorf("ending: %t, refused clients: %d", p.Ending, len(p.Refused))
+				}
+			})
+		})
+	}
+}
+
+func TestAnUnreadableKernelEndsAHandover(t *testing.T) {
+	runOnNode(t, func(t *testing.T, n *fakeNode) {
+		n.pass(vip, false, netip.MustParseAddr("10.0.0.1"))
+		n.locked(func() { n.readError = errors.New("no buffer space") })
+		n.Update(holding(vip))
+		n.after(time.Second)
+		n.expectResets(t)
+		n.after(2 * time.Second)
+		n.expectResets(t, Reset{vip, "old", NoAnswer, 1})
+	})
+}
+
+// The kernel reports a client only for the first passed packet of a connection, which was in the earlier handover.
+func TestClientsOfAnEarlierHandoverAreProbed(t *testing.T) {
+	runOnNode(t, func(t *testing.T, n *fakeNode) {
+		n.pass(vip, false, netip.MustParseAddr("10.0.0.1"))
+		n.Update(holding(vip, otherVIP))
+		n.after(time.Second)
+		n.Update(holding(otherVIP))
+		n.after(time.Second)
+		n.Update(holding(vip, otherVIP))
+		n.after(time.Second)
+		n.locked(func() { n.filtered[clientOf(n.passed[0])] = true })
+		n.after(4 * time.Second)
+		n.expectResets(t, Reset{vip, "old", NoAnswer, 1})
+	})
+}
+
+func TestOldHoldersNeverShareAService(t *testing.T) {
+	runOnNode(t, func(t *testing.T, n *fakeNode) {
+		n.Update(holding(vip))
+		view := holding(vip, otherVIP)
+		view.From = map[netip.Addr]netip.Addr{otherVIP: netip.MustParseAddr("192.0.130.1")}
+		if state := n.Update(view); len(state.Passing) != 1 || state.Passing[0].VIP != vip || len(state.Predecessors) != 1 {
+			t.Errorf("the state is %+v", state)
+		}
+	})
+}
+
+func TestEachNewHolderHasItsOwnSlot(t *testing.T) {
+	runOnNode(t, func(t *testing.T, n *fakeNode) {
+		vips := addresses("172.16.0.1", model.SuccessorSlots+1)
+		view := holding(vips...)
+		view.From, view.To, view.Leaving = nil, map[netip.Addr]netip.Addr{}, model.SetOf(vips)
+		for i, successor := range addresses("192.0.2.1", len(vips)) {
+			view.To[vips[i]] = successor
+		}
+		keeping := n.Update(view).Keeping
+		slots := model.SetOf(model.Map(keeping, func(k model.Keeping) int { return k.Slot }))
+		if len(keeping) != model.SuccessorSlots || len(slots) != len(keeping) || slots[model.SuccessorSlots] {
+			t.Errorf("%d VIPs are kept, with the slots %v", len(keeping), slots)
+		}
+	})
+}
