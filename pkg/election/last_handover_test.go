@@ -1,0 +1,53 @@
+package election
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestOnlyARecentPlannedMoveIsAHandover(t *testing.T) {
+	a, b := Identity{"a", "1"}, Identity{"b", "1"}
+	for name, test := range map[string]struct {
+		change func(*State, *HolderLease)
+		want   bool
+	}{
+		"on the new holder": {func(*State, *HolderLease) {}, true},
+		"on the old holder": {func(s *State, _ *HolderLease) {
+			s.view.Self, s.view.HandoverStartByVIP = a, map[string]Instant{"vip": 99 * second}
+		}, true},
+
+		"the old holder has not handed the VIP over": {func(s *State, _ *HolderLease) { s.view.Self = a }, false},
+		"the old holder has failed":                  {func(s *State, _ *HolderLease) { s.view.Peers["a"] = Peer{Identity: Identity{Node: "a"}} }, false},
+		"the new holder has taken the VIP":           {func(_ *State, l *HolderLease) { l.Author = b }, false},
+		"no node has the VIP":                        {func(_ *State, l *HolderLease) { l.Holder = Identity{} }, false},
+		"long ago":                                   {func(_ *State, l *HolderLease) { l.SeenAt = 80 * second }, false},
+		"before the speaker's start":                 {func(s *State, l *HolderLease) { s.firstDecisionAt = l.SeenAt }, false},
+	} {
+		s, lease := &State{}, HolderLease{Holder: b, StoredHolder: b, Author: a, SeenAt: 99 * second}
+		s.view.Self, s.view.Peers = b, map[string]Peer{"a": {Identity: a}, "b": {Identity: b}}
+		test.change(s, &lease)
+		s.view.Leases = map[string]HolderLease{"vip": lease}
+		if from, to := s.LastHandover(100*second, "vip"); test.want && from+to != "ab" || !test.want && from+to != "" {
+			t.Errorf("%s: the handover is from %q to %q", name, from, to)
+		}
+	}
+}
+
+func TestTheNewHolderKnowsOfAHandoverOfManyVIPs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, b := joinTwo(t, newAPI())
+		cordon("a", a, b)
+		eventually(t, "node b holds all VIPs except one", b.holdsCount(many-1))
+		synctest.Wait()
+		for i, vip := range allVIPs() {
+			if from, to := b.LastHandover(vip.Name); i > 0 && from+to != "ab" || i == 0 && from+to != "" {
+				t.Errorf("%s has moved from %q to %q", vip.Name, from, to)
+			}
+		}
+		time.Sleep(2 * recentHandover)
+		if from, to := b.LastHandover(allVIPs()[1].Name); from+to != "" {
+			t.Errorf("later the VIP has still just moved from %q to %q", from, to)
+		}
+	})
+}
