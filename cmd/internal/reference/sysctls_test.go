@@ -35,12 +35,8 @@ If a new interface needs them, set ~accept_ra=2~ on it.
 
 ## expire_nodest_conn
 
-Fairlead changes ~net.ipv4.vs.expire_nodest_conn~ while it runs. The value is normally 0. It is 1:
-
-- for 10 s after a start, and after a backend is removed or stops getting new connections;
-- while a backend is on a dead node, or gets no new connections with ~Transparent~, ~Direct~ or ~Tunnel~;
-- while another program has virtual services, unless all of them use firewall marks;
-- if another program sets it to 1, if it is read-only, and in an isolated datapath.
+The value of ~net.ipv4.vs.expire_nodest_conn~ is normally 0. It is 1 for 10 s after a start or the removal of a backend, during some drains and node failures,
+and while another program uses IPVS.
 
 ## Restore the original values
 
