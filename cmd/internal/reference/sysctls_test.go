@@ -41,7 +41,8 @@ and while another program uses IPVS.
 ## Restore the original values
 
 Most sysctls stay set when no VIP needs them any longer. A speaker records the original values in ~/run/fairlead/sysctls.json~.
-~cleanup~ restores each value, unless another program has changed it since. Pods and containers may depend on these sysctls, so they stay, except that ~fairlead-lb cleanup~ turns forwarding off on a host without containers and VPNs:
+~cleanup~ restores each value, unless another program has changed it since.
+Pods and containers may depend on these sysctls, so they stay, except that ~fairlead-lb cleanup~ turns forwarding off on a host without containers and VPNs:
 
 `
 
