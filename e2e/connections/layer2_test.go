@@ -37,6 +37,7 @@ var layer2Operations = []operation{
 	{"holder replaced", replaceHolder},
 	{"speakers replaced together", replaceTogether},
 	{"holder cordoned", cordonHolder},
+	{"holder in maintenance", labelHolder},
 	{"holder killed", killHolder},
 	{"objects edited", editObjects},
 	{"kube-proxy restarted", restartKubeProxy},
@@ -140,11 +141,21 @@ func replaceTogether(r *run) {
 	r.check("all speakers are back")
 }
 
+// cordonHolder moves only the VIPs whose connections from outside the cluster survive a move.
 func cordonHolder(r *run) {
+	internalClients := cite("operate/planned-moves.md", "Connections from clients inside the cluster (pods and nodes) are always reset when the VIP moves.",
+		func(r row) bool { return isInternal(r) && !needsNAT(r) }, cutsOff...)
 	r.must(r.Cordon(r.ctx, "n1", true))
+	time.Sleep(handover)
+	r.checkUntil("the holder is cordoned", recovered(), internalClients)
+	r.must(r.Cordon(r.ctx, "n1", false))
+}
+
+func labelHolder(r *run) {
+	r.must(r.SetMaintenance(r.ctx, "n1", true))
 	r.awaitMove()
 	r.checkUntil("the VIPs have moved", recovered(), moveResets...)
-	r.must(r.Cordon(r.ctx, "n1", false))
+	r.must(r.SetMaintenance(r.ctx, "n1", false))
 }
 
 func killHolder(r *run) {
@@ -214,8 +225,8 @@ func rollUnderLoad(r *run) {
 
 // cleanStandby follows "Clean a node" in the manual. The node's pod keeps running, and must stay reachable.
 func cleanStandby(r *run) {
-	r.must(r.Cordon(r.ctx, "n3", true))
-	r.check("a standby is cordoned")
+	r.must(r.SetMaintenance(r.ctx, "n3", true))
+	r.check("a standby is in maintenance")
 	r.setHostPodReady("n3", corev1.ConditionFalse)
 	r.label("n3", "ingress: null")
 	r.checkUntil("its DSR backends drain", unused("n3"), flowsLeave)
@@ -224,7 +235,7 @@ func cleanStandby(r *run) {
 	masqueraded := noTunnel.to("web-3")
 	r.checkUntil("it is deselected and cleaned", recovered(masqueraded), masqueraded, tunnelsEnd.to("web-3", ""), dsrEnds.to("n3"))
 	r.reselect("n3")
-	r.must(r.Cordon(r.ctx, "n3", false))
+	r.must(r.SetMaintenance(r.ctx, "n3", false))
 	r.setHostPodReady("n3", corev1.ConditionTrue)
 	r.label("n3", "ingress: 'yes'")
 	r.checkUntil("it has a speaker again", used("n3"), masqueraded)

@@ -110,6 +110,7 @@ say "the VIP was on $before and is on $(holder)"
 
 begin "kubectl drain of the holder"
 drain() {
+  kubectl label node "$before" fairlead.dev/maintenance= >/dev/null
   kubectl drain "$before" --ignore-daemonsets --delete-emptydir-data --timeout=5m >/dev/null 2>&1 ||
     fail "$before was not drained within 5 minutes"
   within 60 moved "$before" || fail "the VIP is still on $before after a minute"
@@ -117,6 +118,7 @@ drain() {
 before=$(holder)
 during drain
 kubectl uncordon "$before" >/dev/null
+kubectl label node "$before" fairlead.dev/maintenance- >/dev/null
 say "the VIP was on $before and is on $(holder)"
 
 begin "The PROXY protocol"

@@ -101,7 +101,8 @@ func (s serviceView) hasSuccessor(node string) bool {
 
 // mustLeave reports whether the manual moves a VIP away from a node, if another node can serve.
 func (s serviceView) mustLeave(node string) bool {
-	if isEmptied := len(s.objects[node]) > 0; isEmptied {
+	staysInCordon := !s.site.BGP() && !s.usesDSR() && !s.nodes[node].hadTerminatingPod
+	if settings := s.objects[node]; settings[maintenanceLabel] != "" || settings["unschedulable"] != "" && !staysInCordon {
 		return true
 	}
 	noAPI := Fault{"cut-api", node}

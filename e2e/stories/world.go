@@ -73,6 +73,8 @@ type nodeHistory struct {
 	speakerWorkedAt, speakerStoppedAt time.Duration
 	// pingsBlocked says that a firewall dropped pings when the node was last alive.
 	pingsBlocked bool
+	// hadTerminatingPod says that a pod on it has terminated, which makes a cordon a drain.
+	hadTerminatingPod bool
 	// wasDown says that its pods have ended at some time, or that Kubernetes may have given them up.
 	wasDown bool
 }
@@ -127,6 +129,7 @@ func (w *world) updateLiveness(node string, h *nodeHistory) {
 	if w.faults.Has(node, "poweroff", "no-pods") || w.objects[node] == nil || h.notReadyAt > 0 {
 		h.wasDown = true
 	}
+	h.hadTerminatingPod = h.hadTerminatingPod || slices.ContainsFunc(w.pods, func(p Pod) bool { return p.Node == node && p.Terminating })
 	if w.onLink(node) && !w.faults.Has(node, "no-pods", "cut-overlay") {
 		h.aliveAt = w.now
 		h.pingsBlocked = w.faults.Has(node, "cut-ping") || w.site.Families == "ipv4" && w.faults.Has(node, "cut-ping4")

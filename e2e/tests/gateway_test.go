@@ -91,9 +91,9 @@ func TestGatewayOfThePoolGetsTheAnswers(t *testing.T) {
 	t.Run("a drain and a loss of power", func(t *testing.T) {
 		soakOnly(t, "it takes a minute")
 		moveTogether(t, s, "n2", addresses...)
-		must(t, s.Cordon(t.Context(), "n2", true))
+		must(t, s.SetMaintenance(t.Context(), "n2", true))
 		holder, err := s.Holder(withTimeout(t.Context(), t), addresses[0], "n2")
-		must(t, errors.Join(err, s.Cordon(t.Context(), "n2", false)))
+		must(t, errors.Join(err, s.SetMaintenance(t.Context(), "n2", false)))
 		waitForAllAnswers(t, s, "far", addresses...)
 		whilePoweredOff(t, s, holder, func() { waitForAllAnswers(t, s, "far", all[:2*len(addresses)]...) })
 		waitForAllAnswers(t, s, "far", all...)

@@ -63,15 +63,6 @@ func TestPlannedMovesFailNoConnection(t *testing.T) {
 	addresses := webService(t, s, "planned", nodes[0], nodes[1])
 	for i, move := range []plannedMove{
 		{
-			"the node is cordoned",
-			func(ctx context.Context, _ netip.Addr, node string) error {
-				return s.Cordon(ctx, node, true)
-			},
-			func(ctx context.Context, _ netip.Addr, node string) error {
-				return s.Cordon(ctx, node, false)
-			},
-		},
-		{
 			"the node is in maintenance",
 			func(ctx context.Context, _ netip.Addr, node string) error {
 				return s.SetMaintenance(ctx, node, true)
@@ -87,6 +78,15 @@ func TestPlannedMovesFailNoConnection(t *testing.T) {
 			},
 			func(ctx context.Context, addr netip.Addr, _ string) error {
 				return s.MoveTo(ctx, addr, "")
+			},
+		},
+		{
+			"the node is cordoned, and no connection stays open",
+			func(ctx context.Context, _ netip.Addr, node string) error {
+				return s.Cordon(ctx, node, true)
+			},
+			func(ctx context.Context, _ netip.Addr, node string) error {
+				return s.Cordon(ctx, node, false)
 			},
 		},
 		{

@@ -109,9 +109,9 @@ func TestPortRangesReachThePodsUnchanged(t *testing.T) {
 	}
 	t.Run("a drain and a loss of power", func(t *testing.T) {
 		soakOnly(t, "it takes half a minute")
-		must(t, s.Cordon(t.Context(), "n1", true))
+		must(t, s.SetMaintenance(t.Context(), "n1", true))
 		_, err := s.Holder(withTimeout(t.Context(), t), addresses[0], "n1")
-		must(t, errors.Join(err, s.Cordon(t.Context(), "n1", false)))
+		must(t, errors.Join(err, s.SetMaintenance(t.Context(), "n1", false)))
 		waitForRange(t, s, "far", addresses...)
 		moveTogether(t, s, "n2", addresses...)
 		whilePoweredOff(t, s, "n2", func() { waitForRange(t, s, "far", addresses...) })

@@ -19,11 +19,11 @@ func TestADrainMovesTheVIPWhileTheStoreIsSlow(t *testing.T) {
 	t.Cleanup(func() {
 		ctx := withTimeout(context.Background(), t)
 		must(t, s.Fault(ctx, cluster.QuickStore, ""))
-		must(t, s.Cordon(ctx, holder, false))
+		must(t, s.SetMaintenance(ctx, holder, false))
 	})
 	must(t, s.Fault(ctx, cluster.SlowStore, ""))
 	time.Sleep(4 * time.Second) // two late renewals
-	must(t, s.Cordon(ctx, holder, true))
+	must(t, s.SetMaintenance(ctx, holder, true))
 	_, err = s.Holder(ctx, addr, holder)
 	must(t, err)
 	s.WaitForAnswer(t, "client", addr, 80)

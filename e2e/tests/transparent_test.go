@@ -265,8 +265,8 @@ func TestOnlyConnectionsOfLostPodsBreak(t *testing.T) {
 	fault := func(kind cluster.FaultKind) func(context.Context, string) error {
 		return func(ctx context.Context, node string) error { return s.Fault(ctx, kind, node) }
 	}
-	drain := func(ctx context.Context, node string) error { return s.Cordon(ctx, node, true) }
-	undrain := func(ctx context.Context, node string) error { return s.Cordon(ctx, node, false) }
+	drain := func(ctx context.Context, node string) error { return s.SetMaintenance(ctx, node, true) }
+	undrain := func(ctx context.Context, node string) error { return s.SetMaintenance(ctx, node, false) }
 	for _, event := range []disruption{
 		{"drained", drain, undrain, 5},
 		{"speaker killed", fault(cluster.KillSpeaker), fault(cluster.StartSpeaker), 5},

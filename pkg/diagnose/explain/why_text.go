@@ -43,6 +43,7 @@ func (a Answer) Write(w io.Writer) error {
 		{"Policies", singleLine(a.Policies)},
 		{"Down", model.Map(a.DeadNodes, func(node string) string { return reason.Sentences(reason.DeadNode.For(node).String()) })},
 		{"Held by", singleLine(a.heldBy())},
+		{"Cordoned", a.cordonLines()},
 		{"Announced", announcerLines(a.Announced)},
 		{"Node", model.Map(a.NodeNotes, Note.String)},
 		{"No session", exclusionLines(a.Unrouted)},
@@ -186,6 +187,16 @@ func (a Answer) heldBy() string {
 		return a.Node
 	}
 	return fmt.Sprintf("%s on %s, for %s", a.Node, a.Interface, a.ago(*a.Since))
+}
+
+func (a Answer) cordonLines() []string {
+	if !a.KeptInCordon {
+		return nil
+	}
+	return []string{
+		fmt.Sprintf("%s keeps the VIP until its connections have ended, or a pod of a Service is evicted from %[1]s.", a.Node),
+		fmt.Sprintf("To move the VIP now, run: kubectl label node %s %s=", a.Node, v1alpha1.LabelMaintenance),
+	}
 }
 
 func (a Answer) moved() string {
