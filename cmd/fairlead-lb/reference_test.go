@@ -8,6 +8,6 @@ import (
 
 // The flags that are left out here are described in an earlier section of the page.
 func TestReferenceHasAllFlags(t *testing.T) {
-	reference.CheckProgram(t, command(), "v", "vmodule", "pprof-address", "drain-timeout", "max-connections",
+	reference.CheckProgram(t, command(), "v", "vmodule", "pprof-address", "remote-metrics", "drain-timeout", "max-connections",
 		"no-tickle", "tcp-idle-timeout", "traffic-metrics")
 }

@@ -8,5 +8,5 @@ import (
 
 // The flags that are left out here are described in an earlier section of the page.
 func TestReferenceHasAllFlags(t *testing.T) {
-	reference.CheckProgram(t, command(), "v", "vmodule", "pprof-address", "kube-api-burst", "kube-api-qps")
+	reference.CheckProgram(t, command(), "v", "vmodule", "pprof-address", "remote-metrics", "kube-api-burst", "kube-api-qps")
 }
