@@ -1,6 +1,7 @@
 package handover
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/netip"
@@ -23,6 +24,7 @@ var (
 // fakeNode is a Kernel whose old holder answers the probes of all clients but the filtered ones.
 type fakeNode struct {
 	*Tracker
+	left      model.Handovers // by the previous speaker
 	mu        sync.Mutex
 	unproven  []model.PassedClient
 	passed    []model.Connection
@@ -39,8 +41,8 @@ func (n *fakeNode) locked(do func()) {
 	do()
 }
 
-func (*fakeNode) Handovers() (model.Handovers, error)  { return model.Handovers{}, nil }
-func (*fakeNode) Orphans() ([]model.Connection, error) { return nil, nil }
+func (n *fakeNode) Handovers() (model.Handovers, error) { return n.left, nil }
+func (*fakeNode) Orphans() ([]model.Connection, error)  { return nil, nil }
 
 func (*fakeNode) VirtualService(model.Frontend) (model.VirtualService, bool, error) {
 	return model.VirtualService{}, false, nil
@@ -255,6 +257,56 @@ func TestEachNewHolderHasItsOwnSlot(t *testing.T) {
 		slots := model.SetOf(model.Map(keeping, func(k model.Keeping) int { return k.Slot }))
 		if len(keeping) != model.SuccessorSlots || len(slots) != len(keeping) || slots[model.SuccessorSlots] {
 			t.Errorf("%d VIPs are kept, with the slots %v", len(keeping), slots)
+		}
+	})
+}
+
+func TestAHandoverThatTheOldHolderDoesNotReport(t *testing.T) {
+	for name, test := range map[string]struct {
+		old      Peer
+		lacksAPI bool
+		endsIn   time.Duration // 0: it continues
+	}{
+		"ends":                               {Peer{Alive: true, OnLink: true}, false, reportWithin},
+		"ends at once without a carrier":     {Peer{Alive: true}, false, tickEvery},
+		"continues without the API server":   {Peer{Alive: true, OnLink: true}, true, 0},
+		"continues while its kernel answers": {Peer{OnLink: true}, false, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runOnNode(t, func(t *testing.T, n *fakeNode) {
+				n.pass(vip, false, netip.MustParseAddr("10.0.0.1"))
+				view := holding(vip)
+				view.Peer, view.LacksAPI = func(netip.Addr) Peer { return test.old }, test.lacksAPI
+				n.Update(view)
+				view.From = nil
+				for range cmp.Or(test.endsIn, 2*absentFor)/recheckEvery + 1 {
+					n.after(recheckEvery)
+					n.Update(view)
+				}
+				if test.endsIn == 0 {
+					n.expectResets(t)
+				} else {
+					n.expectResets(t, Reset{vip, oldHolder.String(), NotKept, 1})
+				}
+			})
+		})
+	}
+}
+
+func TestARestartedSpeakerWaitsForItsVIP(t *testing.T) {
+	runOnNode(t, func(t *testing.T, n *fakeNode) {
+		n.left.Passing = []model.Passing{{VIP: vip, To: oldHolder, Until: time.Now().Add(time.Minute)}}
+		if err := n.Load(); err != nil {
+			t.Fatal(err)
+		}
+		view := holding(vip)
+		view.From, view.Bindings = nil, nil
+		if state := n.Update(view); len(state.Passing) != 1 {
+			t.Errorf("at the start the state is %+v", state)
+		}
+		n.after(reportWithin)
+		if state := n.Update(view); !state.IsEmpty() {
+			t.Errorf("without the VIP the state is still %+v", state)
 		}
 	})
 }
