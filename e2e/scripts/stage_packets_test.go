@@ -46,6 +46,7 @@ func (s *stage) sendRequest(f stories.Frontend) stories.Reply {
 	}
 	if !f.UDP {
 		j.keepConnection()
+		j.reply.IdleClientHangs = s.keepIdleClient(f)
 		s.openIdleConnections(j.frontend)
 	}
 	return j.reply
@@ -258,8 +259,9 @@ func (j *packetTrace) keepConnection() {
 	if c := j.connections[f]; c != nil {
 		c.updateState()
 		if c.broken != nil {
-			j.reply.Broken = stories.Break{Backend: c.brokenBackend(), Why: c.broken.Error(), Waited: c.hangsFor()}
+			j.reply.Broken = stories.Break{Backend: c.brokenBackend(), Why: c.broken.Error(), Node: c.entryNode.name, Waited: c.hangsFor()}
 		} else if j.staysOpen(c) {
+			j.reply.Hangs = c.hangsFor()
 			return
 		}
 		c.close()

@@ -31,12 +31,14 @@ type stage struct {
 	members []*node
 	fakeKubernetes
 	connections  map[stories.Frontend]*namedConnection
+	idleClients  map[stories.Frontend]*idleClient
 	serviceCache map[*object]*corev1.Service
 }
 
 func newStage(ctx context.Context, site stories.Site, flags ...string) *stage {
 	s := &stage{
 		scriptRun: &scriptRun{world: newWorld(ctx)}, site: site, connections: map[stories.Frontend]*namedConnection{},
+		idleClients:  map[stories.Frontend]*idleClient{},
 		serviceCache: map[*object]*corev1.Service{}, fakeKubernetes: newFakeKubernetes(),
 	}
 	s.twoNetworks, s.candidates = site.Networks == 2, site.Candidates

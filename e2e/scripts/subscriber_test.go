@@ -16,6 +16,7 @@ type subscriber struct {
 	model.Connection // as it began
 	host             string
 	node             *node // nil for the client outside the cluster
+	isUncounted      bool  // see openIdleConnections
 	wasReset         bool
 }
 
@@ -138,7 +139,7 @@ func (w *world) routeSubscriber(s *subscriber) (n *node, entry tableEntry, answe
 		return n, known, true
 	}
 	entry, answered = n.scheduleConnection(s.Client, s.To, !s.Backend.IsValid())
-	entry.counted = true
+	entry.counted = !s.isUncounted
 	return n, entry, answered
 }
 

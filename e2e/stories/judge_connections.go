@@ -9,7 +9,9 @@ import (
 // With more causes the promise holds while nothing happens to the Service.
 func (j *judge) checkConnection(s serviceView, t *frontendState, reply Reply) {
 	if j.oneCause {
-		loses := func(node string) bool { return t.mayUse(node) && j.losesConnections(s, node) }
+		loses := func(node string) bool {
+			return (t.mayUse(node) || node == reply.Broken.Node) && j.losesConnections(s, node)
+		}
 		isOfNode := j.faults.Any("own") && j.isUsedByOtherHost(reply.At.Addr())
 		t.hadToMove = t.hadToMove || isOfNode || j.anyNode(loses)
 	}
@@ -25,6 +27,41 @@ func (j *judge) checkConnection(s serviceView, t *frontendState, reply Reply) {
 	if !excused && at > j.drainsUntil[s.name] {
 		j.reportViolation("connections", "a connection to %s through %v broke: %s", broken.Backend, reply.Frontend, broken.Why)
 	}
+}
+
+// resetTime is how long a new holder may take to notice that packets do not pass through the old holder.
+const resetTime = 4 * second
+
+// checkHang wants a reset for a connection that cannot continue through an old holder. That needs a speaker on the nodes before it.
+func (j *judge) checkHang(t *frontendState, reply Reply) {
+	if j.anyNode(func(node string) bool { return j.faults.Speaker(node) != "" && !j.faults.Has(node, "poweroff") }) {
+		t.lackedSpeakerAt = j.now
+	}
+	if min(reply.Hangs, j.now-t.lackedSpeakerAt) > resetTime+j.slack {
+		j.reportViolation("connections", "a connection through %v has hung between two holders for %v", reply.Frontend, reply.Hangs)
+	}
+}
+
+// checkIdleClient wants a reset for an idle client whose connection through an old holder has ended.
+func (j *judge) checkIdleClient(s serviceView, t *frontendState, reply Reply) {
+	if !reply.IdleClientHangs || reply.Failure != "" || len(j.faults) > 0 || j.isChanging(s.name) || j.mayHaveForgottenClients() {
+		t.idleClientOKAt = j.now
+	} else if j.now > t.idleClientOKAt+resetTime+j.slack {
+		j.reportViolation("connections", "an idle client of %v has got no reset after its connection through an old holder ended", reply.Frontend)
+	}
+}
+
+// mayHaveForgottenClients reports whether another program has emptied IPVS, or two nodes have lost their power.
+func (j *judge) mayHaveForgottenClients() bool {
+	powerCuts := 0
+	for f := range j.beganAt {
+		if f.Kind == "damage-ipvs" {
+			return true
+		} else if f.Kind == "poweroff" {
+			powerCuts++
+		}
+	}
+	return powerCuts > 1
 }
 
 // keepsConnections reports whether a pod, a node or the server has run all the time, and no setting ends its connections.
@@ -85,7 +122,14 @@ func (j *judge) losesConnections(s serviceView, node string) bool {
 	if s.site.BGP() && (sessionMayHaveEnded || egressLosesGateway) && len(j.members) > 1 {
 		return true
 	}
-	return s.mustLeave(node) && s.hasSuccessor(node)
+	isPlanned := len(j.faults) == 0
+	return s.mustLeave(node) && s.hasSuccessor(node) && (!isPlanned || !s.oldHolderFinishesConnections())
+}
+
+// oldHolderFinishesConnections reports whether the Service has Masquerade to its pods in Layer 2 mode.
+func (s serviceView) oldHolderFinishesConnections() bool {
+	hasPods := !s.hasSetting("backend", "backends.kind", "Nodes", "NodePort", "Static")
+	return hasPods && !s.site.BGP() && !s.usesDSR() && !s.usesKubeProxy() && !s.usesRelay()
 }
 
 // lostDataLinkBriefly reports whether the only node with backends had a link failure of about a second.

@@ -81,6 +81,10 @@ type Reply struct {
 	ZeroWeight []ZeroWeightPod
 	// Broken is set if the client's long TCP connection has just broken.
 	Broken Break
+	// Hangs is how long that connection's packets have been lost on their way through an old holder, if the stage knows it.
+	Hangs time.Duration
+	// IdleClientHangs is true if a client that only waits has lost its connection through an old holder, and has got no reset.
+	IdleClientHangs bool
 }
 
 // ZeroWeightPod is a pod to which the node By gives weight 0.
@@ -89,6 +93,8 @@ type ZeroWeightPod struct{ Name, Node string }
 // Break is the end of a connection.
 type Break struct {
 	Backend, Why string
+	// Node is the node that took the connection, if the stage knows it.
+	Node string
 	// Waited is how long the client had been waiting for an answer.
 	Waited time.Duration
 }
