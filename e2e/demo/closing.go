@@ -18,7 +18,7 @@ const (
 	kubeProxyClosing = clusterClosing + nextSteps + "\n" + withoutIPVS + "\n"
 
 	ipvsClosing = clusterClosing +
-		"IPVS balanced, the pods saw the client's source IP, and an open connection outlived its holder.\n" + nextSteps
+		"IPVS balanced, the pods saw the client's source IP, a download outlived a planned move, and an open connection outlived its holder.\n" + nextSteps
 
 	balancerClosing = `
 Shown: two hosts balance without a cluster, and an address moves after a loss of power and by command.

@@ -1,6 +1,6 @@
 // Command demo shows Fairlead in the lab. Run it with make demo. It creates a pool and a Service,
 // sends requests from a client, shows the holders of the addresses, maps an address by ConfigMap, finds a wrong
-// targetPort, kills a speaker, switches off a node that has an address and an API server, and cleans up.
+// targetPort, moves an address during a download, kills a speaker, switches off a node that has an address and an API server, and cleans up.
 //
 // The line "demo: ok" contains the measured times. With the argument kube-proxy, the demo needs no IPVS
 // (make demo-kube-proxy). With lb it shows fairlead-lb on two hosts without a cluster (make demo-lb), and with bgp
@@ -14,6 +14,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -94,18 +95,20 @@ type step struct {
 
 func (p *clusterDemo) steps() []step {
 	death := step{powerLoss, p.powerOffWithPod}
+	moves := []step{{"a download outlives a planned move of its address", p.moveDuringDownload}}
 	if p.byKubeProxy {
-		death = step{"a node loses power, with its address and its API server", p.powerOffWithoutPod}
+		death, moves = step{"a node loses power, with its address and its API server", p.powerOffWithoutPod}, nil
 	}
-	return []step{
+	return slices.Concat([]step{
 		{"the cluster", p.showCluster},
 		{"a pool of addresses, and a Service of type LoadBalancer", p.createService},
 		{"a client outside the cluster sends requests to both addresses", p.sendRequests},
 		{"a Lease for each address names the node that answers for it", p.showHolders},
 		{"a ConfigMap maps one more address", p.mapAddress},
 		{"a wrong targetPort, and the command that finds it", p.findMistake},
+	}, moves, []step{
 		{"the speaker of a holder is killed (SIGKILL)", p.killSpeaker},
 		death,
 		{"the Service is deleted", p.deleteService},
-	}
+	})
 }

@@ -150,12 +150,14 @@ func TestWaitingClientsLearnOfAMove(t *testing.T) {
 		})
 	}
 	pods := n.TemporaryPool(t, func(spec *v1alpha1.VIPPoolSpec) { spec.AllowServiceProxy = true })
-	n.createService("masquerade", isReset, pods)
 	n.createService("service-proxy", isReset, pods, viprequest.AnnotationForwarding, "ServiceProxy")
 	n.createService("nodes", staysOpen, toNodes(v1alpha1.BackendNodes, "n3"))
 	places := []string{"client", "far", "n3", "reader-3"} // an isolated datapath does not tell the holders' own clients
-	if !n.isIsolated() {
+	if n.isIsolated() {
+		n.createService("masquerade", isReset, pods)
+	} else {
 		places = allClientHosts
+		n.createService("masquerade", staysOpen, pods)
 		n.createService("relay", isReset, pods, viprequest.AnnotationProxyProtocol, "v2")
 		n.createService("transparent", staysOpen, pods, viprequest.AnnotationForwarding, "Transparent")
 		n.createService("holders", isReset, toNodes(v1alpha1.BackendNodes, "n1", "n2"))

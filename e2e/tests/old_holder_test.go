@@ -1,0 +1,130 @@
+package tests
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"strings"
+	"testing"
+
+	"github.com/fairlead/fairlead/e2e/cluster"
+	"github.com/fairlead/fairlead/e2e/scenario"
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/diagnose/explain"
+)
+
+// oldHolderSite has a Service with the default forwarding mode on n1, whose pod is on n3.
+func oldHolderSite(t *testing.T, want wantedOutcome) *publisherSite {
+	n := newPublisherSite(t)
+	if n.isIsolated() {
+		t.Skip("an isolated datapath does not finish connections: run make test-lab NAME=e2e")
+	}
+	n.addPods("news", "n3")
+	n.addPublishers("news-1")
+	n.createService("finished", want, n.TemporaryPool(t))
+	n.moveAllTo("n1")
+	n.awaitNoHandover()
+	return n
+}
+
+var outsideHosts = []string{"client", "far"}
+
+// runOn runs a script on a node, and another one at the end of the test.
+func (n *publisherSite) runOn(node, script, undo string) {
+	_, err := n.Output(n.t.Context(), node, "sh", "-ec", script)
+	must(n.t, err)
+	n.t.Cleanup(func() {
+		_, err := n.Output(withTimeout(context.Background(), n.t), node, "sh", "-ec", undo)
+		must(n.t, err)
+	})
+}
+
+// awaitNoHandover waits until each VIP has one holder, and no kernel has a rule, route or IPVS service of a handover.
+func (n *publisherSite) awaitNoHandover() {
+	const list = `nft list table inet fairlead | grep "chain kept-input"; ipvsadm -Ln | grep -A1 "^FWM.* rr" | grep Route
+		for family in -4 -6; do ip $family rule; ip $family route show table all; done | grep -E "(lookup|table) (7480|76[0-6][0-9])"; true`
+	ctx := withTimeout(n.t.Context(), n.t)
+	for _, addr := range n.addresses() {
+		must(n.t, scenario.Until(ctx, func() error { return n.CheckOneHolder(ctx, addr) }))
+	}
+	for _, node := range []string{"n1", "n2", "n3"} {
+		must(n.t, scenario.Until(ctx, func() error {
+			left, err := n.Output(ctx, node, "sh", "-c", list)
+			if strings.TrimSpace(left) != "" {
+				return fmt.Errorf("%s still has:\n%s", node, left)
+			}
+			return err
+		}))
+	}
+}
+
+func (n *publisherSite) awaitOldHolder(node string) {
+	waitForWhy(n.t, "default/finished", "the old holder "+node, func(a explain.Answer) bool {
+		return len(a.OldHolders) > 0 && a.OldHolders[0].Node == node && n.CheckOneHolder(n.t.Context(), netip.MustParseAddr(a.Address)) == nil
+	})
+}
+
+// The VIPs move twice without a pause, so the node in the middle has not yet seen the idle connections.
+func TestTheOldHolderFinishesConnections(t *testing.T) {
+	n := oldHolderSite(t, staysOpen)
+	ctx := withTimeout(t.Context(), t)
+	retryOnStall(t, func() error {
+		n.moveAllTo("n1")
+		n.awaitNoHandover()
+		defer n.publish[0]() // the server notices that the clients have gone
+		return n.runWithIdleClients(outsideHosts, func() {
+			for _, addr := range n.addresses() {
+				must(t, n.MoveTo(ctx, addr, "n2"))
+				_, err := n.Holder(ctx, addr, "n1")
+				must(t, errors.Join(err, n.MoveTo(ctx, addr, "n3")))
+			}
+			n.moveAllTo("n3")
+			n.awaitOldHolder("n1")
+			for _, node := range []string{"n1", "n3"} {
+				must(t, n.Fault(ctx, cluster.StopSpeaker, node))
+				must(t, n.Fault(ctx, cluster.StartSpeaker, node))
+				must(t, scenario.Until(ctx, func() error { return n.CheckHeartbeat(ctx, node) }))
+			}
+			// The new holder must learn the connections again from the replies.
+			_, err := n.Output(ctx, "n3", "sh", "-c", "for f in ipv4 ipv6; do conntrack -D -f $f --mark 0x1000/0x1000; done")
+			must(t, err)
+		})
+	})
+	n.awaitNoHandover()
+}
+
+// dropPassed imitates a switch that lets a node send only from its own addresses.
+const dropPassed = `nft 'table inet guard { chain out { type filter hook postrouting priority 200; ip ttl 23 drop; ip6 hoplimit 23 drop; }; }'`
+
+func TestClientsGetAResetIfPassedPacketsAreLost(t *testing.T) {
+	n := oldHolderSite(t, isReset)
+	n.runOn("n2", dropPassed, "nft delete table inet guard")
+	must(t, n.runWithIdleClients(outsideHosts, func() { n.moveAllTo("n2") }))
+}
+
+func TestClientsGetAResetWhenTheOldHolderStopsAnswering(t *testing.T) {
+	n := oldHolderSite(t, isReset)
+	must(t, n.runWithIdleClients(outsideHosts, func() {
+		n.moveAllTo("n2")
+		n.awaitOldHolder("n1")
+		n.runOn("n2", dropPassed, "nft delete table inet guard")
+		for _, addr := range n.addresses() {
+			waitForEvent(t, n.Scenario, "VIP", viprequest.VIPName(addr), v1alpha1.VIPReasonHandoverEnded,
+				fmt.Sprintf("node n2 reset %d connections from before the move from node n1", len(outsideHosts)*subscribersEach))
+		}
+	}))
+}
+
+func TestANodeWithStrictConntrackResetsMovedConnections(t *testing.T) {
+	n := oldHolderSite(t, isReset)
+	// A speaker reads the sysctl at each resync, and when an interface changes.
+	const set = "sysctl -w net.netfilter.nf_conntrack_tcp_loose=%d; ip link add reread type dummy; ip link delete reread"
+	n.runOn("n2", fmt.Sprintf(set, 0), fmt.Sprintf(set, 1))
+	must(t, scenario.Until(t.Context(), func() error {
+		_, err := n.Output(t.Context(), "n2", "nft", "list", "chain", "inet", "fairlead", "strict-input")
+		return err
+	}))
+	must(t, n.runWithIdleClients(outsideHosts, func() { n.moveAllTo("n2") }))
+}
