@@ -13,7 +13,8 @@ func OldHolderFinishesConnections(vip *v1alpha1.VIP) bool {
 	finishes := false
 	for i := range vip.Spec.Frontends {
 		f := &vip.Spec.Frontends[i]
-		masquerades := f.Forwarding == "" || f.Forwarding == v1alpha1.ForwardMasquerade
+		masquerades := f.Forwarding == "" || f.Forwarding == v1alpha1.ForwardMasquerade ||
+			f.Forwarding == v1alpha1.ForwardTransparent && hasLocalTrafficPolicy(f) // see usesTransparentMode
 		switch {
 		case f.Protocol != "" && f.Protocol != corev1.ProtocolTCP, frontendTraitsOf(f).connectionsSurviveVIPMove:
 		case masquerades && hasPodBackends(f) && !f.NeedsHeader():

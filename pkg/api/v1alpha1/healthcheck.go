@@ -236,6 +236,6 @@ const (
 	VIPReasonQuorumBack = "QuorumRestored"
 	// VIPReasonDrainEnded reports a backend that still had connections when its drain time ended.
 	VIPReasonDrainEnded = "DrainDeadline"
-	// VIPReasonHandoverEnded means that connections from before a planned move were reset.
+	// VIPReasonHandoverEnded reports the reset of connections from before a planned move.
 	VIPReasonHandoverEnded = "HandoverEnded"
 )

@@ -24,8 +24,8 @@ func TestAMoveSaysWhatBecomesOfConnections(t *testing.T) {
 		"UDP flows start again":                        {[]v1alpha1.Frontend{udp}, current, breaks},
 		"one port has the service proxy":               {[]v1alpha1.Frontend{{}, {Forwarding: v1alpha1.ForwardServiceProxy}}, current, breaks},
 		"they survive with Transparent":                {[]v1alpha1.Frontend{{Forwarding: v1alpha1.ForwardTransparent}}, current, ""},
-		"unless the policy is Local": {
-			[]v1alpha1.Frontend{{Forwarding: v1alpha1.ForwardTransparent, ExternalTrafficPolicy: "Local"}}, current, breaks,
+		"with the policy Local, Transparent needs the old holder": {
+			[]v1alpha1.Frontend{{Forwarding: v1alpha1.ForwardTransparent, ExternalTrafficPolicy: "Local"}}, current, finishes,
 		},
 	} {
 		cluster := New(Facts{Heartbeats: map[string]election.Heartbeat{"n1": {Info: current}, "n2": {Info: test.newHolder}}})
