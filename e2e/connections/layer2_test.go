@@ -143,18 +143,16 @@ func replaceTogether(r *run) {
 
 // cordonHolder moves only the VIPs whose connections from outside the cluster survive a move.
 func cordonHolder(r *run) {
-	internalClients := cite("operate/planned-moves.md", "Connections from clients inside the cluster (pods and nodes) are always reset when the VIP moves.",
-		func(r row) bool { return isInternal(r) && !needsNAT(r) }, cutsOff...)
 	r.must(r.Cordon(r.ctx, "n1", true))
 	time.Sleep(handover)
-	r.checkUntil("the holder is cordoned", recovered(), internalClients)
+	r.checkUntil("the holder is cordoned", recovered(), internalClients.of(func(r row) bool { return !needsNAT(r) }))
 	r.must(r.Cordon(r.ctx, "n1", false))
 }
 
 func labelHolder(r *run) {
 	r.must(r.SetMaintenance(r.ctx, "n1", true))
 	r.awaitMove()
-	r.checkUntil("the VIPs have moved", recovered(), moveResets...)
+	r.checkUntil("the VIPs have moved", recovered(), plannedMove...)
 	r.must(r.SetMaintenance(r.ctx, "n1", false))
 }
 
