@@ -48,8 +48,8 @@ func TestOnlyTheHolderHasTheAddressAndEveryNodeIsReadyToTakeIt(t *testing.T) {
 	}
 }
 
-// TestALargeServiceDelaysNoOtherService creates a Service with as many ports and source ranges as
-// a pool allows by default. The last port of the Service must answer. A Service that is created
+// TestALargeServiceDelaysNoOtherService creates a Service with as many ports as a pool allows by
+// default, and many source ranges. The last port of the Service must answer. A Service that is created
 // afterwards must answer, too.
 func TestALargeServiceDelaysNoOtherService(t *testing.T) {
 	s, ctx := connect(t)
