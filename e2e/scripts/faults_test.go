@@ -90,6 +90,7 @@ func (p *scriptRun) faultCommands() map[string]command {
 		}),
 	}
 	maps.Copy(all, p.clusterFaultCommands())
+	maps.Copy(all, p.handoverFaultCommands())
 	return all
 }
 
@@ -156,14 +157,6 @@ func (p *scriptRun) clusterFaultCommands() map[string]command {
 		}),
 		"policy": altering("[ADDRESS...]", func(args []string) error {
 			p.podsWithPolicy = addressSet(args)
-			return nil
-		}),
-		"strict-conntrack": altering("[NODE...]", func(args []string) error {
-			p.strictConntrack = args
-			return nil
-		}),
-		"filter": altering("[ADDRESS...]", func(args []string) error {
-			p.filteredClients = addressSet(args)
 			return nil
 		}),
 		"rule": altering("[ADDRESS...]", func(args []string) error {

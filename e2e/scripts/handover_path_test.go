@@ -237,3 +237,17 @@ func (w *world) closePassed(client netip.AddrPort) {
 		}
 	}
 }
+
+// handoverFaultCommands are the settings of a site that keep an old holder from finishing its connections.
+func (p *scriptRun) handoverFaultCommands() map[string]command {
+	return map[string]command{
+		"strict-conntrack": silentCommand("[NODE...]", func(args []string) error {
+			p.locked(func() { p.strictConntrack = args })
+			return nil
+		}),
+		"filter": silentCommand("[ADDRESS...]", func(args []string) error {
+			p.locked(func() { p.filteredClients = addressSet(args) })
+			return nil
+		}),
+	}
+}

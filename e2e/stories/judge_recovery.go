@@ -12,8 +12,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/client-go/dynamic"
-
-	"github.com/fairlead/fairlead/pkg/model"
 )
 
 // clusterSnapshot is the state of a cluster at rest, as lines.
@@ -68,12 +66,12 @@ var handoverLine = regexp.MustCompile(`\b(kept|predecessors)[46]\b`)
 
 // awaitOldHolders waits until the old holders of VIPs have finished their connections, and have flushed the rest.
 func (d *runner) awaitOldHolders(lasting []Event) {
-	const flushTime = 5 * second
+	const handoverTime, flushTime = 5 * time.Minute, 5 * second
 	takesPart := func(node string) bool { return slices.ContainsFunc(d.stage.Kernel(node), handoverLine.MatchString) }
 	counted := d.verdict.Requests
 	d.verdict.Requests = NewTally()
 	defer func() { d.verdict.Requests = counted }()
-	for end := d.now + model.HandoverPeriod + 2*recoveryTime; d.verdict.Promise == "" && slices.ContainsFunc(d.members, takesPart); {
+	for end := d.now + handoverTime + 2*recoveryTime; d.verdict.Promise == "" && slices.ContainsFunc(d.members, takesPart); {
 		if d.now > end {
 			d.reportViolation("recovers", "a handover has not ended after five minutes")
 		}
