@@ -27,6 +27,15 @@ var ablations = []ablation{
 // BenchmarkAblation shows what keeps Masquerade from the limit of BenchmarkLimit. The holder loses its speaker, and then one
 // group of rules after the other. The lab is of no use afterwards.
 //
+// One run on a busy machine gave these ratios to the limit for IPv4 (±0.02 at most):
+//
+//	                                           new   established  new, to the holder's own pod
+//	all rules                                  0.81  0.83         0.57
+//	without restoring the source of replies    0.85  0.84         0.59
+//	and without the loop's two routing rules   0.88  0.86         0.62
+//	and without the loop's four base chains    0.91  0.91         0.89
+//	and without all filter chains              0.96  1.00         0.94
+//
 // The first three groups of rules must stay:
 //   - Replies need their source restored if two IPVS services share a backend. The second may be another program's.
 //   - The routing rule for table 7477 lets a firewall's reverse path filter pass the policy loop, and such a filter may
