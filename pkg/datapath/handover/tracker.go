@@ -193,11 +193,11 @@ func (t *Tracker) state() (state model.Handovers) {
 	return state
 }
 
-// Keeps reports whether this node has connections of a VIP that it has handed over.
+// Keeps reports whether this node serves connections of a VIP that it has handed over. Its tickles then go through the new holder.
 func (t *Tracker) Keeps(vip netip.Addr) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.keeping[vip] != nil
+	return t.keeping[vip] != nil && !t.keeping[vip].Ending
 }
 
 // Report returns what the heartbeat says about the handovers.
