@@ -51,7 +51,8 @@ On a listed host, the programs, users and permissions of the file's commands are
 			fmt.Fprintln(w)
 			content.ReplaceDefaultScheduler(setup.SchedulerWithoutMaglev)
 			findings := setup.Survey(cmd.Context(), config.host(), setup.File{
-				VIPs: content.VIPs, Needs: content.Needs(), Schedulers: content.Schedulers(), DSRPackets: content.DSRPackets(),
+				VIPs: content.VIPs, Needs: content.Needs(), Schedulers: content.Schedulers(), DSRPackets: content.Packets(true),
+				ClientPackets: content.Packets(false),
 			})
 			findings = append(findings, this, content.CheckFreeAddresses())
 			findings = slices.Concat(findings, content.CheckCertificates(cmd.Context()), content.CheckOtherPrograms(cmd.Context()),

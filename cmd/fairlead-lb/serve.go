@@ -158,7 +158,7 @@ func (b *balancer) reload(ctx context.Context, content *standalone.Content) erro
 		return err
 	}
 	b.applyFile(content)
-	b.layers.LogDSRFirewall(ctx, content.DSRPackets())
+	b.layers.LogDSRFirewall(ctx, content.Packets(true))
 	return nil
 }
 
@@ -207,7 +207,7 @@ func (b *balancer) run(
 	var work sync.WaitGroup
 	defer work.Wait()
 	work.Go(func() {
-		b.layers.LogDSRFirewall(working, file.DSRPackets())
+		b.layers.LogDSRFirewall(working, file.Packets(true))
 		b.reloader.Run(working, reload)
 	})
 	work.Go(func() { b.host.Checks.Run(working) })

@@ -133,7 +133,8 @@ func writeStatus(w io.Writer, status standalone.Status) error {
 		fmt.Fprintf(w, "\nThis host cannot serve all ports of %s: %s\n", status.VIPs[i].Address, status.VIPs[i].NoRelay)
 	}
 	writeNotes(w, status)
-	return nil
+	_, err := fmt.Fprintln(w, "\nConnectivity was not tested. To test it, run: fairlead-lb test")
+	return err
 }
 
 // move asks the running fairlead-lb to move a VIP.

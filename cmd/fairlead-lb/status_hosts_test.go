@@ -16,6 +16,7 @@ func TestStatusChoosesTheAdviceForAnotherHost(t *testing.T) {
 		"never heard":     {standalone.HostStatus{}, "same LAN", "different"},
 		"has stopped":     {standalone.HostStatus{Heard: true, SameFile: true, SilentSeconds: 9}, "is running on 192.0.2.2", "same LAN"},
 		"one direction":   {standalone.HostStatus{Heard: true, SameFile: true, Deaf: true}, "Allow UDP port 7476", "is running"},
+		"not tested":      {standalone.HostStatus{Heard: true, SameFile: true}, "run: fairlead-lb test", "kubectl"},
 		"healthy":         {standalone.HostStatus{Heard: true, SameFile: true}, "the same", "heartbeats"},
 	} {
 		test.host.Address = "192.0.2.2"

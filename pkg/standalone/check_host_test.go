@@ -88,11 +88,21 @@ func TestOnlyDSRToOtherHostsIsComparedWithTheFirewall(t *testing.T) {
 		"backends: {kind: Nodes}":                                    "",
 	} {
 		got := ""
-		for _, syn := range fileWithVIP(t, "address: 192.0.2.9, frontends: [{port: 80, "+frontend+"}]").dsrPackets(firstHost, links, nil) {
+		for _, syn := range fileWithVIP(t, "address: 192.0.2.9, frontends: [{port: 80, "+frontend+"}]").packets(firstHost, links, nil, true) {
 			got += fmt.Sprintf("%s %d %d", syn.In, syn.Index, syn.To.Port)
 		}
 		if got != want {
 			t.Errorf("%s: got %q, want %q", frontend, got, want)
+		}
+	}
+}
+
+func TestHostsAreClientsOnlyIfTheyAreBackends(t *testing.T) {
+	links := []netif.Interface{{Name: "eth0", Prefixes: []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}}}
+	for backends, areClients := range map[string]bool{"{kind: Nodes}": true, "{addresses: [192.0.2.7]}": false} {
+		syns := fileWithVIP(t, "address: 192.0.2.9, frontends: [{port: 80, backends: "+backends+"}]").packets(firstHost, links, nil, false)
+		if len(syns) != 1 || (len(syns[0].NotFrom) == 0) != areClients {
+			t.Errorf("%s: got %+v", backends, syns)
 		}
 	}
 }

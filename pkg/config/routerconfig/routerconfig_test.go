@@ -28,3 +28,16 @@ func TestMultihopIsDoubtfulUntilTheNodeReportsItsSession(t *testing.T) {
 		}
 	}
 }
+
+func TestFRRNeedsNoASNOnceASessionIsEstablished(t *testing.T) {
+	for problem, works := range map[string]bool{"": true, "connection refused": false} {
+		cluster := clusterOfOneNode("a")
+		cluster.Nodes[0].Sessions = []model.BGPSession{{Peer: "a", Problem: problem}}
+		if text, _, err := Generate(cluster, Options{Format: FRR, Peer: "a"}); strings.Contains(text, "\nrouter bgp\n") != works || (err == nil) != works {
+			t.Errorf("%q: got %q and error %v", problem, text, err)
+		}
+		if _, _, err := Generate(cluster, Options{Format: BIRD, Peer: "a"}); err == nil {
+			t.Errorf("%q: BIRD needs the ASN", problem)
+		}
+	}
+}

@@ -29,7 +29,7 @@ func (d DropChain) Names(link string) bool { return strings.Contains(d.rawRules,
 // AcceptVIPs returns the remedy for a chain of the input hook that drops packets to VIPs.
 func (d DropChain) AcceptVIPs() string {
 	return d.acceptAdvice("NETWORK", d.Family == "ip6", " (or family=ipv6)") +
-		". Replace NETWORK with the CIDR of a pool. The CIDR must not contain a node's address, or the rule would also open that node's own ports"
+		". Replace NETWORK with a VIP, or with a CIDR that contains only VIPs. For any other address of this machine, the rule would open all ports"
 }
 
 // AcceptVIP is like AcceptVIPs, but returns the remedy for a single address.
@@ -39,28 +39,39 @@ func (d DropChain) AcceptVIP(vip netip.Addr) string {
 
 func (d DropChain) acceptAdvice(destination string, is6 bool, otherFamily string) string {
 	const what = "allow packets to the VIPs in that chain (Fairlead itself closes the unused ports). Run "
-	header, family := "ip", "ipv4"
+	family := "ipv4"
 	if is6 {
-		header, family = "ip6", "ipv6"
+		family = "ipv6"
 	}
 	if d.Table == "firewalld" {
 		return fmt.Sprintf(what+"firewall-cmd --permanent --add-rich-rule='rule family=%s destination address=%s accept'%s, and then "+
 			"firewall-cmd --reload", family, destination, otherFamily)
 	}
 	return fmt.Sprintf(what+"nft insert rule %s %s %s %s daddr %s accept, and add the same rule to the firewall's permanent "+
-		"configuration (with ufw, run ufw allow to %[5]s)", d.Family, d.Table, d.Chain, header, destination)
+		"configuration (with ufw, run ufw allow to %[5]s)", d.Family, d.Table, d.Chain, headerIfIPv6[is6], destination)
 }
 
-// AcceptAnswers returns the remedy for a chain of the forward hook that drops answers of backends.
-func (d DropChain) AcceptAnswers() string {
+// AcceptAnswers returns the remedy for a chain of the forward hook that drops answers of backends. If pod is valid,
+// the remedy also covers the other direction, because connections to a pod on another node are forwarded there.
+func (d DropChain) AcceptAnswers(pod netip.Addr) string {
 	command := fmt.Sprintf("nft insert rule %s %s %s ct state established,related accept", d.Family, d.Table, d.Chain)
+	toPods := fmt.Sprintf("nft add rule %s %s %s %s daddr POD_CIDR accept", d.Family, d.Table, d.Chain, headerIfIPv6[pod.Is6()])
 	program := iptablesPrograms[d.Family]
 	if program != "" && d.Chain == "FORWARD" {
 		command = program + " -I FORWARD -m conntrack --ctstate ESTABLISHED,RELATED -j ACCEPT"
+		toPods = program + " -A FORWARD -d POD_CIDR -j ACCEPT"
+	}
+	if pod.IsValid() {
+		return fmt.Sprintf("allow both directions in that chain. Run %s; %s. Replace POD_CIDR with the cluster's pod subnet, which contains %s. "+
+			"If the chain ends with a rule that drops everything, put the second rule before it. "+
+			"Add both rules to the firewall's permanent configuration", command, toPods, pod)
 	}
 	return "allow established connections in that chain. Run " + command + ", and add the same rule to the firewall's permanent " +
 		"configuration"
 }
+
+// headerIfIPv6 has the names of the IP headers in nft.
+var headerIfIPv6 = map[bool]string{false: "ip", true: "ip6"}
 
 // iptablesPrograms has the program that manages the tables of each family.
 var iptablesPrograms = map[string]string{"ip": "iptables", "ip6": "ip6tables"}

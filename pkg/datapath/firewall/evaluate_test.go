@@ -168,3 +168,33 @@ func TestKernelTraceTablesAreNotRead(t *testing.T) {
 		t.Errorf("the verdict is %q, so the table was read", got)
 	}
 }
+
+func TestKernelAPortIsClosedOnlyIfNoClientCanPass(t *testing.T) {
+	netnstest.Enter(t)
+	syn := Packet{
+		In: "eth0", To: model.Frontend{Addr: netip.MustParseAddr("192.0.2.10"), Port: 80, Proto: model.TCP},
+		NotFrom: []netip.Addr{netip.MustParseAddr("192.0.2.64")},
+	}
+	for rule, want := range map[string]bool{
+		"-p tcp --dport 22":               true,
+		"-s 192.0.2.64":                   true,
+		"-s 192.0.2.64 -p tcp --dport 80": false,
+		"-s 192.0.2.64/26":                false,
+		"-s 10.5.0.7":                     false,
+		"-d 192.0.2.10":                   false,
+	} {
+		for _, args := range []string{"-F INPUT", "-A INPUT " + rule + " -j ACCEPT", "-A INPUT -j REJECT"} {
+			if out, err := exec.Command("iptables-nft", strings.Fields(args)...).CombinedOutput(); err != nil {
+				t.Fatalf("%v: %s", err, out)
+			}
+		}
+		rules, err := Open("")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := rules.ClosedBy(syn); (got.Chain == "INPUT") != want {
+			t.Errorf("%s: got %v, want closed=%t", rule, got, want)
+		}
+		rules.Close()
+	}
+}

@@ -23,6 +23,8 @@ type Packet struct {
 	// AnswerOf, if set, is the address of a backend. The packet is then that backend's reply, which the node forwards,
 	// and Out may be empty because it is unknown.
 	AnswerOf netip.AddrPort
+	// NotFrom lists addresses that are known not to be clients, for ClosedBy.
+	NotFrom []netip.Addr
 
 	client        netip.Addr // the source address; the zero value stands for any client
 	stateAfterSYN LaterState // if set, this packet follows the SYN of a DSR connection and has this state

@@ -2,6 +2,7 @@ package firewall
 
 import (
 	"bytes"
+	"net/netip"
 	"slices"
 
 	"github.com/google/nftables/xt"
@@ -48,6 +49,7 @@ type ruleEvaluator struct {
 	mismatch           bool // true if a condition of the rule does not match the packet
 	matchUnknown       bool // true if it is unknown whether a condition matches
 	matchedDestination bool // true if a condition has matched the destination address or port
+	masked             bool // true if the rule has applied a bit mask, so that it may compare a subnet
 	verdict            int32
 	jumpTarget         string // the chain to which a jump or goto leads
 }
@@ -79,6 +81,7 @@ func (r *ruleEvaluator) evaluateExpression(name string, data []byte) {
 	case "ct":
 		r.storeRegister(number(unix.NFTA_CT_DREG), knownBytes(false, r.packet.conntrackValue(number(unix.NFTA_CT_KEY))...))
 	case "bitwise":
+		r.masked = true
 		mask, xor := value(unix.NFTA_BITWISE_MASK), value(unix.NFTA_BITWISE_XOR)
 		result := slices.Clone(r.loadRegister(number(unix.NFTA_BITWISE_SREG), min(len(mask), len(xor))))
 		for i := range result {
@@ -122,6 +125,10 @@ func (r *ruleEvaluator) evaluateExpression(name string, data []byte) {
 func (r *ruleEvaluator) evaluateCmp(data []byte) {
 	wanted := nfnetlink.Attribute(data, unix.NFTA_CMP_DATA, unix.NFTA_DATA_VALUE)
 	op := nfnetlink.Number(data, unix.NFTA_CMP_OP)
+	if addr, _ := netip.AddrFromSlice(wanted); op == unix.NFT_CMP_EQ && !r.masked && slices.Contains(r.packet.NotFrom, addr) {
+		r.mismatch = true
+		return
+	}
 	r.applyCondition(nfnetlink.Number(data, unix.NFTA_CMP_SREG), len(wanted), op == unix.NFT_CMP_NEQ, func(have []byte) bool {
 		order := bytes.Compare(have, wanted)
 		switch op {

@@ -1,6 +1,7 @@
 package firewall
 
 import (
+	"net/netip"
 	"strings"
 	"testing"
 
@@ -36,5 +37,16 @@ func TestNotSYNOfIptablesMatchesOnlyLaterPackets(t *testing.T) {
 		if r.matchUnknown || r.mismatch == matches {
 			t.Errorf("state %d: mismatch %t and unsure %t, want a match: %t", later, r.mismatch, r.matchUnknown, matches)
 		}
+	}
+}
+
+func TestTheRemedyForAForwardChainCoversBothDirections(t *testing.T) {
+	chain := DropChain{Family: "ip", Table: "filter", Chain: "FORWARD"}
+	got := chain.AcceptAnswers(netip.MustParseAddr("10.244.2.2"))
+	if !strings.Contains(got, "ESTABLISHED") || !strings.Contains(got, "iptables -A FORWARD -d POD_CIDR -j ACCEPT") {
+		t.Errorf("the remedy is %q", got)
+	}
+	if got := chain.AcceptAnswers(netip.Addr{}) + chain.AcceptVIPs(); strings.Contains(got, "pod") || strings.Contains(got, "pool") {
+		t.Errorf("the remedies for fairlead-lb are %q", got)
 	}
 }

@@ -56,3 +56,20 @@ func TestRunSeesABannedClientWhileItsOwnConnectionsPass(t *testing.T) {
 		})
 	}
 }
+
+func TestAdviceFollowsAllTheEvidence(t *testing.T) {
+	judgeAll(t, map[string]judgeCase{
+		"a chain drops replies": {func(s *fixture) {
+			s.setNoAnswer()
+			s.port.ReplyFirewall = Firewall{Chain: "chain on", Remedy: "open it"}
+		}, "failed this machine, broken firewall", "on every node"},
+		"an EndpointSlice without endpoints": {func(s *fixture) {
+			s.setNoAnswer()
+			s.port.Backends, s.slice.Endpoints = nil, nil
+			s.Services[ServiceOf(s.frontend)].Object.Spec.Selector = nil
+		}, "failed this machine, broken backend", "Add a ready endpoint to EndpointSlice"},
+		"only the test's own connections": {func(s *fixture) { s.port.Served = []netip.Addr{s.call.From} },
+			"", "saw: none on 80/TCP & routers and firewalls between that client"},
+		"another client": {func(s *fixture) { s.port.Served = []netip.Addr{s.call.From, farIP} }, "", "saw: 203.0.113.9 on 80/TCP"},
+	})
+}

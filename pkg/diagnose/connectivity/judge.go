@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
@@ -79,6 +80,9 @@ func (j *judge) path() Path {
 		path.allAnswered = j.call.Outcome == Answered && !j.callerHasVIP() && !j.fails(node) && !anyBroken(backends)
 		callerTried := (j.passes(j.call) || j.callerFails()) && !j.callerBypassesDSR()
 		nodeTried := j.passes(node) || (j.fails(node) && !j.nodeMayBeExcluded())
+		served := slices.Concat(model.Map(j.serving, func(node string) []netip.Addr { return j.ports[node].Served })...)
+		served = slices.DeleteFunc(served, func(a netip.Addr) bool { return a == j.call.From || a == j.addr || j.isNodeAddress(a) })
+		path.otherClients = model.Distinct(model.Map(served, netip.Addr.String))
 		path.hadClient = callerTried || nodeTried
 	}
 	// A standby of fairlead-lb cannot query the holder, so its own probes are all that it can know.

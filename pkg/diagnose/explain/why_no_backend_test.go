@@ -39,7 +39,7 @@ func TestAServiceWithoutUsableEndpointsLearnsTheCause(t *testing.T) {
 		{unserved, web, corev1.IPv6Protocol, "spec.ipFamilies does not include IPv4"},
 		{unserved, web, corev1.IPv4Protocol, "app=web"},
 		{unserved, nil, corev1.IPv6Protocol, "Set conditions.ready to true"},
-		{func(f *Facts) { unserved(f); f.VIPs[0].Status.Backends = "0/0" }, nil, corev1.IPv6Protocol, "create an EndpointSlice"},
+		{func(f *Facts) { unserved(f); f.VIPs[0].Status.Backends = "0/0" }, nil, corev1.IPv6Protocol, "kubectl fairlead test shop/web"},
 		{vacant, nil, corev1.IPv4Protocol, "no ready endpoint has the nodeName"},
 		{vacant, web, corev1.IPv4Protocol, "no ready pod on a node"},
 	} {

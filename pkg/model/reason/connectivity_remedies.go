@@ -5,6 +5,8 @@ import "strings"
 // This file has the remedies that the "test" command uses instead of the general remedy of a reason, if its findings
 // rule out a part of that. See Finding.WithRemedy.
 
+const onEveryNode = "%s. Do this on every {node} that has this firewall" // each may hold the VIP or run a backend
+
 const listenOnAll = "configure the server to listen on all addresses (%[1]s:%[2]d), not only on localhost"
 
 // Remedies for a pod that refuses connections to a port which it declares.

@@ -62,9 +62,11 @@ var (
 // Reasons why a node cannot send replies through the gateway of a VIP.
 var (
 	GatewayUnreachable = &Reason{Code: "GatewayUnreachable", Sentence: "the node cannot reach gateway %s",
-		Remedy: "check the node's link to the gateway. If the node has no address in the gateway's subnet, set spec.interfaces of the VIPPool"}
+		Remedy: "check the node's link to the gateway. " +
+			"If the {node} has no address in the gateway's subnet, set {spec.interfaces of the VIPPool|the VIP's interfaces}"}
 	NoGatewayAnywhere = &Reason{Code: "NoGatewayAnywhere", Sentence: "none of the VIP's eligible nodes can reach gateway %s",
-		Remedy: "check that router and spec.gateways of the VIPPool. If the nodes have no address in the gateway's subnet, set spec.interfaces"}
+		Remedy: "check that router and {spec.gateways of the VIPPool|the VIP's gateway}. " +
+			"If the {node}s have no address in the gateway's subnet, set {spec.|}interfaces"}
 	NoGatewayThere = &Reason{Code: "NoGatewayThere", Sentence: "backends on node %s do not see client IPs, because %s"}
 )
 

@@ -2,17 +2,23 @@ package reason
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 // Remedies for a port without a ready backend. They replace the general remedy if the objects show the cause.
 var (
 	MakeEndpointsReady = &Reason{Remedy: "set conditions.ready to true in the Service's EndpointSlices, or check the program that manages them"}
+	AddEndpoints       = &Reason{Remedy: "add a ready endpoint to EndpointSlice %s, or check the program that manages it"}
+	checkSlices        = &Reason{Remedy: "the Service has no selector, so compare it with its EndpointSlices. They need the label " +
+		"kubernetes.io/service-name=%[2]s, a ready endpoint, and the same port names and protocols as the Service (%[3]s). " +
+		"To see what is missing, run: kubectl fairlead test %[1]s/%[2]s"}
 	addPortToSlices    = &Reason{Remedy: "add the port to the Service's EndpointSlices, with the same name and protocol as in spec.ports"}
 	correctPortName    = &Reason{Remedy: "check that the pods have a port named %q, or correct spec.ports[].targetPort"}
 	addStaticBackend   = &Reason{Remedy: "add a server's %s address to {spec.backends.addresses of the VIPPool|the frontend's backends in lb.yaml}"}
@@ -58,13 +64,18 @@ func portsWithoutBackend(vip *v1alpha1.VIP, service *corev1.Service, frontends [
 }
 
 // withoutEndpoints explains why a Service without a selector has no ready backend. frontends is the number of its
-// frontends. The VIP counts the backends of all its Services together.
+// frontends. The VIP counts the backends of all its Services together. It does not show whether EndpointSlices exist,
+// so the remedy must not ask for one.
 func withoutEndpoints(vip *v1alpha1.VIP, service *corev1.Service, frontends int) Finding {
 	found := NoSelector.For("", service.Name)
 	if hasBackends(vip) && frontends == len(vip.Spec.Frontends) {
 		return found.WithRemedy(MakeEndpointsReady.For())
 	}
-	return found
+	var ports []string
+	for _, port := range service.Spec.Ports {
+		ports = append(ports, fmt.Sprintf("%q %s", port.Name, cmp.Or(port.Protocol, corev1.ProtocolTCP)))
+	}
+	return found.WithRemedy(checkSlices.For(service.Namespace, service.Name, model.ListFew(ports, 4)))
 }
 
 // hasBackends reports whether a VIP has any backends, ready or not.

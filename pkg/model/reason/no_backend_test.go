@@ -52,3 +52,19 @@ func TestAServiceWithoutLocalPodsLearnsNothingAboutOtherTenants(t *testing.T) {
 		}
 	}
 }
+
+func TestAServiceWithoutASelectorIsNotToldToCreateWhatMayExist(t *testing.T) {
+	service := &corev1.Service{Spec: corev1.ServiceSpec{Ports: []corev1.ServicePort{{Name: "http", Port: 80}}}}
+	got := withoutEndpoints(&v1alpha1.VIP{}, service, 1).Remedy()
+	if strings.Contains(got, "create") || !strings.Contains(got, `("http" TCP)`) {
+		t.Errorf("the remedy is %q", got)
+	}
+}
+
+func TestRemediesOnHostsDoNotMentionPools(t *testing.T) {
+	for _, r := range []*Reason{GatewayUnreachable, NoGatewayAnywhere, NoIPVS, NoMaglev, NoCommonLink, Idle} {
+		if got := OnHosts.Choose(r.Sentence + r.Remedy); strings.Contains(strings.ToLower(got), "pool") {
+			t.Errorf("%s: %s", r.Code, got)
+		}
+	}
+}

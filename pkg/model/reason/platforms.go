@@ -33,7 +33,7 @@ var (
 			"Speakers only report such an interface once a VIP uses it"}
 	NoCommonLink = &Reason{Code: "NoCommonLink",
 		Sentence: "the address is outside the subnets of {node} %s, which holds it, and other {node}s cannot reach it by ARP or NDP",
-		Remedy:   forFloatingIP + ". Otherwise check the VLAN and the switch"}
+		Remedy:   "{" + forFloatingIP + ". Otherwise |}check the VLAN and the switch"}
 )
 
 // CiliumUnread reports that Cilium's configuration cannot be read. Forwarding mode Transparent falls back to SNAT on

@@ -212,7 +212,7 @@ func (s hostChecker) checkTunnels() sysctl.Finding {
 	finding := sysctl.Finding{
 		What:  "tunnels",
 		State: sysctl.OK,
-		Why:   "for VIPPools with spec.forwarding Transparent or Tunnel",
+		Why:   "for the forwarding modes Transparent and Tunnel",
 	}
 	var missing []string
 	for _, tunnel := range []struct{ device, module string }{
@@ -226,14 +226,13 @@ func (s hostChecker) checkTunnels() sysctl.Finding {
 	if len(missing) > 0 {
 		finding.State = sysctl.Note
 		finding.Detail = "kernel modules are not loaded: " + strings.Join(missing, ", ")
-		finding.Remedy = "if a VIPPool uses tunnels, run: modprobe -a " + strings.Join(missing, " ")
+		finding.Remedy = "if a VIP uses tunnels, run: modprobe -a " + strings.Join(missing, " ")
 	}
 	if HasCilium() {
 		finding.State = sysctl.Note
 		finding.Detail = "Cilium's eBPF host routing may make replies from pods bypass netfilter. " +
 			"In that case connections are masqueraded, even in forwarding mode Transparent"
-		finding.Remedy = "set bpf.hostLegacyRouting=true in Cilium's Helm values (not possible with netkit), or set spec.forwarding " +
-			"of the VIPPool to Masquerade"
+		finding.Remedy = "set bpf.hostLegacyRouting=true in Cilium's Helm values (not possible with netkit), or use forwarding mode Masquerade"
 	}
 	return finding
 }

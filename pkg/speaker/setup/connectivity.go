@@ -206,9 +206,9 @@ func (p connectivityKernel) CheckReplyFirewalls(link string, to model.Frontend, 
 			continue // the backend is this node itself, so its replies do not pass the forward hook
 		}
 		if found, err := firewalls.Evaluate(packet, clients); err == nil && len(found.Dropped) == len(clients) {
-			remedy := found.Chain.AcceptAnswers()
-			if !p.node.standalone() {
-				remedy += ". That firewall chain must also allow new connections to the pod subnets"
+			remedy := found.Chain.AcceptAnswers(backend.Addr())
+			if p.node.standalone() {
+				remedy = found.Chain.AcceptAnswers(netip.Addr{})
 			}
 			return connectivity.Firewall{Chain: found.Chain.String(), Remedy: remedy, Dropped: found.Dropped}
 		}

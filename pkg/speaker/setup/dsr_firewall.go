@@ -4,11 +4,13 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
+	"slices"
 
 	"k8s.io/klog/v2"
 
 	"github.com/fairlead/fairlead/pkg/datapath/firewall"
 	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
 // LogDSRFirewall logs the findings that "fairlead-lb check" would print about firewalls that break direct server return
@@ -23,6 +25,26 @@ func (l *Layers) LogDSRFirewall(ctx context.Context, syns []firewall.Packet) {
 			logger.Error(nil, "A firewall breaks connections to "+finding.What)
 		}
 	}
+}
+
+// ClosedPorts returns a problem for each VIP with a port that this host's firewall closes to all clients. If the rules
+// cannot be read, it returns nothing, because checkInputFirewall reports that.
+func (l *Layers) ClosedPorts(packets []firewall.Packet) (closed []reason.Problem) {
+	if len(packets) == 0 || l.node.Isolated() {
+		return nil
+	}
+	rules, err := firewall.Open(StandaloneTable)
+	if err != nil {
+		return nil
+	}
+	defer rules.Close()
+	for _, p := range packets {
+		if chain := rules.ClosedBy(p); chain != (firewall.DropChain{}) {
+			found := reason.FirewallClosesPort.For(chain.String(), p.To.Port, p.To.Proto, firewallRemedy(chain, p)).In(reason.OnHosts)
+			closed = append(closed, reason.Problem{Finding: found, VIP: p.To.Addr})
+		}
+	}
+	return slices.CompactFunc(closed, func(a, b reason.Problem) bool { return a.VIP == b.VIP })
 }
 
 // checkDSRFirewall finds the DSR frontends for which a firewall would allow the client's SYN but drop its later

@@ -51,6 +51,8 @@ type File struct {
 	// DSRPackets holds an example client SYN for each frontend that may use direct server return (DSR), to test against
 	// the firewall rules.
 	DSRPackets []firewall.Packet
+	// ClientPackets holds a client's first packet for each frontend.
+	ClientPackets []firewall.Packet
 }
 
 // Survey checks a host that runs fairlead-lb, and returns the findings.
@@ -66,6 +68,11 @@ func Survey(ctx context.Context, node *Node, file File) []sysctl.Finding {
 	findings = slices.Concat(findings, s.checkFileSchedulers(file.Schedulers), s.checkSettings(), routing, s.checkOtherPrograms(ctx, paths))
 	if s.lacksNFTables() {
 		return findings
+	}
+	for _, closed := range s.ClosedPorts(file.ClientPackets) {
+		findings = append(findings, sysctl.Finding{
+			What: "VIP " + closed.VIP.String(), State: sysctl.NeedsYou, Why: "clients must reach its ports", Detail: closed.Sentence(), Remedy: closed.Remedy(),
+		})
 	}
 	return append(findings, s.checkDSRFirewall(file.DSRPackets)...)
 }
