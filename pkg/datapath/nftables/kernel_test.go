@@ -91,7 +91,10 @@ func TestKernelCompiledRulesAreThoseOfTheTexts(t *testing.T) {
 	}
 	var all tableContent
 	for _, p := range mainLayout.ruleFiles {
-		all.ruleFiles = append(all.ruleFiles, p.name)
+		// The lab's kernel has no IPsec. Debian's kernels check that file.
+		if p.name != forwardIPsecPart || kernelHasIPsec() {
+			all.ruleFiles = append(all.ruleFiles, p.name)
+		}
 	}
 	if err := errors.Join(table.recreate(all, commit), outside.recreate(tableContent{ruleFiles: outsideRuleFiles}, commit)); err != nil {
 		t.Fatal(err)
@@ -103,7 +106,9 @@ func TestKernelCompiledRulesAreThoseOfTheTexts(t *testing.T) {
 	for _, l := range []*tableLayout{mainLayout, outsideLayout} {
 		var includes []string // load all files in one run of nft, because they share variables
 		for _, p := range l.ruleFiles {
-			includes = append(includes, `include "./rules/`+p.name+`.nft"`)
+			if p.name != forwardIPsecPart || kernelHasIPsec() {
+				includes = append(includes, `include "./rules/`+p.name+`.nft"`)
+			}
 		}
 		nft(t, strings.Join(includes, "\n"))
 	}

@@ -27,8 +27,7 @@ func allForwardings() model.NodeState {
 	s.SharedTunnelDevices = []string{"ip6tnl0"}
 	s.BalancesToPods = true
 	links := []string{"br0", "eth0"}
-	_, errIPsec := os.Stat("/proc/sys/net/core/xfrm_acq_expires")
-	s.ForwardGuards = []model.ForwardGuard{{From: links, To: links, Bridges: links[:1], AllowsIPsec: errIPsec == nil}, {IPv6: true, From: links, To: links}}
+	s.ForwardGuards = []model.ForwardGuard{{From: links, To: links, Bridges: links[:1], AllowsIPsec: kernelHasIPsec()}, {IPv6: true, From: links, To: links}}
 	s.AvoidsUDPNodePorts = true
 	s.TunnelPeers = addrs("10.0.0.1", "fd00::1")
 	s.PodSourceIPs = map[netip.Addr]netip.Addr{s.Pods[0]: s.TunnelPeers[0], s.Pods[1]: s.TunnelPeers[1]}
@@ -155,4 +154,9 @@ func testSavedState(t *testing.T, program string, state model.NodeState) {
 	if diff := cmp.Diff(state.VIPs.Addrs(), owned, compareAddrs); diff != "" || err != nil {
 		t.Errorf("error %v, owned (-want +got):\n%s", err, diff)
 	}
+}
+
+func kernelHasIPsec() bool {
+	_, err := os.Stat("/proc/sys/net/core/xfrm_acq_expires")
+	return err == nil
 }

@@ -30,6 +30,9 @@ func TestKernelTableWorksInAUserNamespace(t *testing.T) {
 	if !mustSync(t, table, stateWithAllRules()) || mustSync(t, table, stateWithAllRules()) {
 		t.Error("the first Sync must write, and the second must not")
 	}
+	// In a user namespace nft cannot enlarge its socket buffer, which limits the size of a file that it loads.
+	// Handovers need IPVS, so their rules are never saved there.
+	mustSync(t, table, withGatewaysAndRanges(allForwardings()))
 	saveAndLoad(t, "nft")
 }
 
