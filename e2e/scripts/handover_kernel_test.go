@@ -125,8 +125,10 @@ func (h handoverKernel) Probe(client model.PassedClient, to model.Predecessor, n
 	n := h.process.node
 	h.whenRunning(func() {
 		h.process.countCost("probes of old holders")
-		if n.loss > 0 && (n.random.Float64() < n.loss || n.random.Float64() < n.loss) {
-			return
+		for range 2 { // the probe and its answer
+			if n.loss > 0 && n.random.Float64() < n.loss {
+				return
+			}
 		}
 		s := segment{client: netip.AddrPortFrom(client.Addr, probePort), to: client.To, home: n.hostOf(client.Addr), probe: number}
 		if entry, found := n.scheduleToOldHolder(s, to); found {

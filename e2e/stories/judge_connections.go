@@ -55,9 +55,10 @@ func (j *judge) checkIdleClient(s serviceView, t *frontendState, reply Reply) {
 func (j *judge) mayHaveForgottenClients() bool {
 	powerCuts := 0
 	for f := range j.beganAt {
-		if f.Kind == "damage-ipvs" {
+		switch f.Kind {
+		case "damage-ipvs":
 			return true
-		} else if f.Kind == "poweroff" {
+		case "poweroff":
 			powerCuts++
 		}
 	}

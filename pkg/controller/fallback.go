@@ -163,6 +163,7 @@ func describeFallback(f v1alpha1.Frontend) string {
 			"If kube-proxy's ipvs.excludeCIDRs now has the pool, you can set the pool's spec.forwarding to another mode"
 	case v1alpha1.FallbackNoIPVS:
 		return "Forwarding mode ServiceProxy is used, because nodes do not have the kernel modules for IPVS"
+	default:
+		return fmt.Sprintf("Scheduler %s is used, because nodes do not have the kernel module %s", f.Scheduler, model.ModuleMaglev)
 	}
-	return fmt.Sprintf("Scheduler %s is used, because nodes do not have the kernel module %s", f.Scheduler, model.ModuleMaglev)
 }

@@ -23,8 +23,9 @@ func (s *applyStep) changedVirtualServices() ([]serviceChange, error) {
 	}
 	wanted := s.want.VIPs.VirtualServices()
 	have = s.ownedMarks.filterOwnServices(ipvs.Named(have, wanted))
-	have = slices.DeleteFunc(have, func(service model.VirtualService) bool { return service.Mark.IsHandover() }) // see syncHandovers
-	clear(s.ownedMarks)                                                                                          // rebuilt below, without the marks of removed services
+	// The services of handovers belong to syncHandovers.
+	have = slices.DeleteFunc(have, func(service model.VirtualService) bool { return service.Mark.IsHandover() })
+	clear(s.ownedMarks) // rebuilt below, without the marks of removed services
 	s.ownedMarks.addFromServices(have)
 	s.ownedMarks.addFromServices(wanted)
 	if !s.holdersKnown {

@@ -92,7 +92,7 @@ func TestSourceRangesFitIntoASharedVIP(t *testing.T) {
 	svc.Spec.Ports = []corev1.ServicePort{{Port: 80}}
 	others := slices.Repeat([]v1alpha1.Frontend{{Service: v1alpha1.ServiceReference{Name: "other"}, SourceRanges: manyRanges(20_000)}}, 3)
 	vip := &v1alpha1.VIP{ObjectMeta: metav1.ObjectMeta{Name: heldAddress}}
-	vip.Spec.Frontends = append(others, v1alpha1.Frontend{
+	vip.Spec.Frontends = append(slices.Clone(others), v1alpha1.Frontend{
 		Service: v1alpha1.ServiceReference{Namespace: svc.Namespace, Name: svc.Name}, Port: 80, Protocol: corev1.ProtocolTCP,
 	})
 	request := reconcile(svc, vip)

@@ -198,6 +198,6 @@ func (s *clients) judge(answered map[uint32]bool) {
 	s.hasLostPath = s.hasLostPath || hasLostClient && len(s.proven) == 0
 	s.pending = pending
 	if isSuspect {
-		s.pending, s.proven = append(pending, s.proven...), nil
+		s.pending, s.proven = append(s.pending, s.proven...), nil
 	}
 }

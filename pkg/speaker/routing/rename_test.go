@@ -68,8 +68,10 @@ func TestARouteLeavesTheRoutersThatItsPoolNoLongerLists(t *testing.T) {
 		site := newRenaming(t)
 		site.isRouted(t, "nobody", "old")
 		time.Sleep(renameGrace)
-		if site.isRouted(t, "nobody", "old") || site.isRouted(t, "nobody", "old") {
-			t.Error("the route stays although the pool's BGPPeer was never created")
+		for range 2 { // the second pass must not start a new grace period
+			if site.isRouted(t, "nobody", "old") {
+				t.Error("the route stays although the pool's BGPPeer was never created")
+			}
 		}
 	})
 }

@@ -12,7 +12,11 @@ import (
 )
 
 // The sizes of headers without options.
-const IPv4HeaderLen, IPv6HeaderLen, TCPHeaderLen = 20, 40, 20
+const (
+	IPv4HeaderLen = 20
+	IPv6HeaderLen = 40
+	TCPHeaderLen  = 20
+)
 
 var be = binary.BigEndian
 

@@ -9,8 +9,10 @@ import (
 
 // The flags of TCP, and the position of the acknowledgment number in its header (RFC 9293, section 3.1).
 const (
-	SYN, RST, ACK = 0x02, 0x04, 0x10
-	AckOffset     = 8
+	SYN       = 0x02
+	RST       = 0x04
+	ACK       = 0x10
+	AckOffset = 8
 )
 
 // DefaultTTL is the TTL of the packets that Linux sends.
