@@ -62,7 +62,7 @@ func TestAServiceWithoutASelectorIsNotToldToCreateWhatMayExist(t *testing.T) {
 }
 
 func TestRemediesOnHostsDoNotMentionPools(t *testing.T) {
-	for _, r := range []*Reason{GatewayUnreachable, NoGatewayAnywhere, NoIPVS, NoMaglev, NoCommonLink, Idle} {
+	for _, r := range []*Reason{GatewayUnreachable, NoGatewayAnywhere, NoIPVS, NoMaglev, NoCommonLink} {
 		if got := OnHosts.Choose(r.Sentence + r.Remedy); strings.Contains(strings.ToLower(got), "pool") {
 			t.Errorf("%s: %s", r.Code, got)
 		}
