@@ -233,15 +233,15 @@ func TestAServerThatAdmitsOnlyTheVIPReturns(t *testing.T) {
 	})
 }
 
-// "ufw limit" stays closed while it sees six connections in 30 s, so probes from the VIP must be rarer.
-func TestAServerThatDeniesTheVIPIsReportedAfterFewProbes(t *testing.T) {
+// "ufw limit" stays closed while it sees six connections in 30 s, including those of clients.
+func TestAServerThatDeniesTheVIPIsReportedAfterOneProbe(t *testing.T) {
 	runWithSite(t, func(s *site) {
 		s.policy.Source = vip
 		s.web.pods = []podBehavior{deniesTheVIP}
 		s.expectAfter(4*interval, "dead 80 1/1 DeniesVIP")
 		s.expectAfter(time.Minute, "dead 80 1/1 DeniesVIP")
-		if s.probesFromVIP > 4 {
-			s.Errorf("%d probes came from the VIP, want at most 4", s.probesFromVIP)
+		if s.probesFromVIP != 1 {
+			s.Errorf("%d probes came from the VIP, want 1", s.probesFromVIP)
 		}
 		s.web.pods[0] = sound
 		s.expectAfter(interval, "")
