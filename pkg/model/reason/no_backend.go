@@ -16,7 +16,7 @@ import (
 var (
 	MakeEndpointsReady = &Reason{Remedy: "set conditions.ready to true in the Service's EndpointSlices, or check the program that manages them"}
 	AddEndpoints       = &Reason{Remedy: "add a ready endpoint to EndpointSlice %s, or check the program that manages it"}
-	checkSlices        = &Reason{Remedy: "the Service has no selector, so compare it with its EndpointSlices. They need the label " +
+	checkSlices        = &Reason{Remedy: "the Service has no spec.selector, so compare it with its EndpointSlices. They need the label " +
 		"kubernetes.io/service-name=%[2]s, a ready endpoint, and the same port names and protocols as the Service (%[3]s). " +
 		"To see what is missing, run: kubectl fairlead test %[1]s/%[2]s"}
 	addPortToSlices    = &Reason{Remedy: "add the port to the Service's EndpointSlices, with the same name and protocol as in spec.ports"}
