@@ -66,6 +66,12 @@ func (n *publisherSite) awaitOldHolder(node string) {
 	})
 }
 
+func (n *publisherSite) awaitHandoverEnded(text string) {
+	for _, addr := range n.addresses() {
+		waitForEvent(n.t, n.Scenario, "VIP", viprequest.VIPName(addr), v1alpha1.VIPReasonHandoverEnded, text)
+	}
+}
+
 // The VIPs move twice without a pause, so the node in the middle has not yet seen the idle connections.
 func TestTheOldHolderFinishesConnections(t *testing.T) {
 	n := oldHolderSite(t, staysOpen)
@@ -101,7 +107,11 @@ const dropPassed = `nft 'table inet guard { chain out { type filter hook postrou
 func TestClientsGetAResetIfPassedPacketsAreLost(t *testing.T) {
 	n := oldHolderSite(t, isReset)
 	n.runOn("n2", dropPassed, "nft delete table inet guard")
-	must(t, n.runWithIdleClients(outsideHosts, func() { n.moveAllTo("n2") }))
+	must(t, n.runWithIdleClients(outsideHosts, func() {
+		n.moveAllTo("n2")
+		// Until the new holder gives up, the old holder still delivers the server's messages.
+		n.awaitHandoverEnded("connections from before the move from node n1")
+	}))
 }
 
 func TestClientsGetAResetWhenTheOldHolderStopsAnswering(t *testing.T) {
@@ -110,10 +120,7 @@ func TestClientsGetAResetWhenTheOldHolderStopsAnswering(t *testing.T) {
 		n.moveAllTo("n2")
 		n.awaitOldHolder("n1")
 		n.runOn("n2", dropPassed, "nft delete table inet guard")
-		for _, addr := range n.addresses() {
-			waitForEvent(t, n.Scenario, "VIP", viprequest.VIPName(addr), v1alpha1.VIPReasonHandoverEnded,
-				fmt.Sprintf("node n2 reset %d connections from before the move from node n1", len(outsideHosts)*subscribersEach))
-		}
+		n.awaitHandoverEnded(fmt.Sprintf("node n2 reset %d connections from before the move from node n1", len(outsideHosts)*subscribersEach))
 	}))
 }
 
