@@ -5,11 +5,13 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/fairlead/fairlead/pkg/datapath/firewall"
 	"github.com/fairlead/fairlead/pkg/datapath/netif"
 	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
 )
@@ -100,9 +102,22 @@ func TestOnlyDSRToOtherHostsIsComparedWithTheFirewall(t *testing.T) {
 func TestHostsAreClientsOnlyIfTheyAreBackends(t *testing.T) {
 	links := []netif.Interface{{Name: "eth0", Prefixes: []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}}}
 	for backends, areClients := range map[string]bool{"{kind: Nodes}": true, "{addresses: [192.0.2.7]}": false} {
-		syns := fileWithVIP(t, "address: 192.0.2.9, frontends: [{port: 80, backends: "+backends+"}]").packets(firstHost, links, nil, false)
-		if len(syns) != 1 || (len(syns[0].NotFrom) == 0) != areClients {
+		syns := fileWithVIP(t, "address: 192.0.2.9, frontends: [{port: 80, backends: "+backends+"}]").packets(firstHost, links, onEth0, false)
+		if len(syns) == 0 || (len(syns[0].NotFrom) == 0) != areClients {
 			t.Errorf("%s: got %+v", backends, syns)
+		}
+	}
+}
+
+func onEth0(netip.Addr) string { return "eth0" }
+
+func TestOnlyMasqueradedRepliesMustBeForwarded(t *testing.T) {
+	links := []netif.Interface{{Name: "eth0", Prefixes: []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}}}
+	for forwarding, want := range map[string]int{"Masquerade": 1, "Direct": 0} {
+		file := fileWithVIP(t, "address: 192.0.2.9, frontends: [{port: 80, forwarding: "+forwarding+", backends: {addresses: [192.0.2.7]}}]")
+		got := slices.DeleteFunc(file.packets(firstHost, links, onEth0, false), func(p firewall.Packet) bool { return !p.AnswerOf.IsValid() })
+		if len(got) != want {
+			t.Errorf("%s: got the replies %+v, want %d", forwarding, got, want)
 		}
 	}
 }

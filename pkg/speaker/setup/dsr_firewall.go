@@ -27,7 +27,7 @@ func (l *Layers) LogDSRFirewall(ctx context.Context, syns []firewall.Packet) {
 	}
 }
 
-// ClosedPorts returns a problem for each VIP with a port that this host's firewall closes to all clients. If the rules
+// ClosedPorts returns a problem for each chain of this host's firewall that surely drops some of the packets. If the rules
 // cannot be read, it returns nothing, because checkInputFirewall reports that.
 func (l *Layers) ClosedPorts(packets []firewall.Packet) (closed []reason.Problem) {
 	if len(packets) == 0 || l.node.Isolated() {
@@ -38,13 +38,21 @@ func (l *Layers) ClosedPorts(packets []firewall.Packet) (closed []reason.Problem
 		return nil
 	}
 	defer rules.Close()
+	// Each chain is reported once for each VIP, so that the user gets all missing rules together.
+	reported := map[netip.Addr][]firewall.DropChain{}
 	for _, p := range packets {
-		if chain := rules.ClosedBy(p); chain != (firewall.DropChain{}) {
-			found := reason.FirewallClosesPort.For(chain.String(), p.To.Port, p.To.Proto, firewallRemedy(chain, p)).In(reason.OnHosts)
-			closed = append(closed, reason.Problem{Finding: found, VIP: p.To.Addr})
+		chain := rules.ClosedBy(p)
+		if chain == (firewall.DropChain{}) || slices.Contains(reported[p.To.Addr], chain) {
+			continue
 		}
+		reported[p.To.Addr] = append(reported[p.To.Addr], chain)
+		found := reason.FirewallClosesPort.For(chain.String(), p.To.Port, p.To.Proto, firewallRemedy(chain, p))
+		if p.AnswerOf.IsValid() {
+			found = reason.FirewallDropsReplies.For(chain.String(), p.AnswerOf, chain.AcceptAnswers(netip.Addr{}))
+		}
+		closed = append(closed, reason.Problem{Finding: found.In(reason.OnHosts), VIP: p.To.Addr})
 	}
-	return slices.CompactFunc(closed, func(a, b reason.Problem) bool { return a.VIP == b.VIP })
+	return closed
 }
 
 // checkDSRFirewall finds the DSR frontends for which a firewall would allow the client's SYN but drop its later
