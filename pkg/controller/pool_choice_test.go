@@ -169,7 +169,7 @@ func TestServiceWaitsWhileItsRequestIsMisspelled(t *testing.T) {
 	for name, request := range map[string]func(*corev1.Service){
 		"the key":           annotated("fairlead.dev/pools", "vault"),
 		"the domain":        annotated("fairlaed.dev/pool", "vault"),
-		"MetalLB's key":     annotated("metallb.io/addres-pool", "vault"),
+		"MetalLB's key":     annotated("metallb.io/address-pol", "vault"),
 		"the key for an IP": annotated("fairlead.dev/address", "192.0.2.1"),
 		"a label":           labelled(viprequest.AnnotationPool, "vault"),
 	} {
