@@ -101,12 +101,13 @@ func TestTheOldHolderFinishesConnections(t *testing.T) {
 	n.awaitNoHandover()
 }
 
-// dropPassed imitates a switch that lets a node send only from its own addresses.
-const dropPassed = `nft 'table inet guard { chain out { type filter hook postrouting priority 200; ip ttl 23 drop; ip6 hoplimit 23 drop; }; }'`
+// dropPassed imitates a switch that lets a node send only from its own addresses. It runs on the old holder, because
+// the conntrack of the new holder would forget a connection whose first packet that node drops itself.
+const dropPassed = `nft 'table inet guard { chain pre { type filter hook prerouting priority -500; ip ttl 23 drop; ip6 hoplimit 23 drop; }; }'`
 
 func TestClientsGetAResetIfPassedPacketsAreLost(t *testing.T) {
 	n := oldHolderSite(t, isReset)
-	n.runOn("n2", dropPassed, "nft delete table inet guard")
+	n.runOn("n1", dropPassed, "nft delete table inet guard")
 	must(t, n.runWithIdleClients(outsideHosts, func() {
 		n.moveAllTo("n2")
 		// Until the new holder gives up, the old holder still delivers the server's messages.
@@ -119,7 +120,7 @@ func TestClientsGetAResetWhenTheOldHolderStopsAnswering(t *testing.T) {
 	must(t, n.runWithIdleClients(outsideHosts, func() {
 		n.moveAllTo("n2")
 		n.awaitOldHolder("n1")
-		n.runOn("n2", dropPassed, "nft delete table inet guard")
+		n.runOn("n1", dropPassed, "nft delete table inet guard")
 		n.awaitHandoverEnded(fmt.Sprintf("node n2 reset %d connections from before the move from node n1", len(outsideHosts)*subscribersEach))
 	}))
 }
