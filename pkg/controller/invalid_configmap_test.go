@@ -93,3 +93,17 @@ func TestTheMethodOfALineOverridesAnInvalidForwardingAnnotation(t *testing.T) {
 		}
 	})
 }
+
+func TestAMappedServiceAllowsOnlyItsValidSourceRanges(t *testing.T) {
+	withAndWithoutRestarts(t, "a typo", func(w *invalidWorld) {
+		w.create(service("web", "IPv4", ofType(corev1.ServiceTypeClusterIP, 80)))
+		w.setConfigMap("203.0.113.5", "default/web")
+		w.wantMapped("203.0.113.5=web:80")
+		w.edit("web", annotated(corev1.AnnotationLoadBalancerSourceRangesKey, "198.51.100.0/24,10.0.0/8"))
+		w.wantEvent(ReasonBadEntry, "10.0.0/8")
+		w.settle()
+		if f := w.vips()[0].Spec.Frontends[0]; !slices.Equal(f.SourceRanges, []string{"198.51.100.0/24"}) {
+			w.Errorf("the source ranges are %v", f.SourceRanges)
+		}
+	})
+}

@@ -25,7 +25,7 @@ const checkFileEvery = time.Second
 const settleTime = 250 * time.Millisecond
 
 // Reloader applies changes of the configuration file to a running fairlead-lb. It accepts or rejects a file as a whole.
-// After a rejection, the last accepted file stays in use.
+// After a rejection, the last accepted file stays in use, but with the source ranges of the rejected one.
 type Reloader struct {
 	apply     func(context.Context, *Content) error
 	read      func(path string) ([]byte, error)
@@ -35,6 +35,8 @@ type Reloader struct {
 
 	// Only Run uses these fields.
 	running *Content
+	// hasRejectedRanges is true if running has source ranges from a rejected file.
+	hasRejectedRanges bool
 	// seen is the file's content at the last reload, or the text of the read error. It is used to detect changes.
 	seen []byte
 	// refused holds the most recently read file if it was valid, but the method checkReplaces rejected it. The file is
@@ -106,7 +108,9 @@ func (r *Reloader) reload(ctx context.Context) error {
 	}
 	r.seen, r.refused = textOrError(raw, err), nil
 	if err == nil {
-		err = r.accept(ctx, raw)
+		if err = r.accept(ctx, raw); err != nil {
+			err = errors.Join(err, r.applySourceRanges(ctx, raw))
+		}
 	}
 	r.rejection.Store(verdict{err})
 	logger := klog.FromContext(ctx).WithValues("file", r.running.Path)
@@ -134,7 +138,23 @@ func (r *Reloader) accept(ctx context.Context, raw []byte) error {
 	if err := r.apply(ctx, content); err != nil {
 		return err
 	}
-	r.running = content
+	r.running, r.hasRejectedRanges = content, false
+	return nil
+}
+
+// applySourceRanges applies the source ranges of a rejected file. It returns what to add to the reason for the rejection.
+func (r *Reloader) applySourceRanges(ctx context.Context, rejected []byte) error {
+	if file := r.running.WithSourceRangesOf(rejected); file != nil {
+		content := *r.running
+		content.HostFile = file
+		if err := r.apply(ctx, &content); err != nil {
+			return fmt.Errorf("cannot apply the file's sourceRanges either: %w", err)
+		}
+		r.running, r.hasRejectedRanges = &content, true
+	}
+	if r.hasRejectedRanges {
+		return errors.New("the changes of sourceRanges were applied anyway. An invalid entry allows no client")
+	}
 	return nil
 }
 

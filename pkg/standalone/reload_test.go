@@ -60,7 +60,6 @@ func TestAMistakeInTheFileRemovesNothing(t *testing.T) {
 		"an end within a list":         strings.Split(working, "192.0.2.21")[0],
 		"one bad VIP":                  replace("192.0.2.100", "192.0.2.1000"),
 		"a bad backend":                replace("192.0.2.21", "192.0.2,21"),
-		"a bad source range":           replace("10.0.0.0/8", "10.0.0/8"),
 		"a bad router":                 replace("192.0.2.254", "192.0.2.354"),
 		"a wrong address of the host":  replace("[192.0.2.1]", "[192.0.2.11]"),
 		"a misspelt bgp":               replace("bgp:", "bpg:"),
@@ -78,6 +77,54 @@ func TestAMistakeInTheFileRemovesNothing(t *testing.T) {
 			t.Parallel()
 			if content := reloaded(t, working, text); content != nil {
 				t.Errorf("the host uses the file, with %d VIPs and %d routers", len(content.VIPs), len(content.Peers))
+			}
+		})
+	}
+}
+
+func TestTheSourceRangesOfARejectedFileApply(t *testing.T) {
+	const file = `hosts: [192.0.2.1]
+vips:
+- address: 192.0.2.100/24
+  frontends:
+  - {port: 53, backends: {addresses: [192.0.2.20]}, sourceRanges: [10.0.0.0/8]}
+  - {port: 53, protocol: udp, backends: {addresses: [192.0.2.20]}}
+- address: 2001:db8::100
+  frontends:
+  - {port: 80, backends: {addresses: ["2001:db8::20"]}, sourceRanges: ["fd00::/8"]}
+`
+	const before = "[10.0.0.0/8] [] [fd00::/8]"
+	for name, test := range map[string]struct {
+		edits []string
+		want  string
+	}{
+		"a typo in one entry":    {[]string{"10.0.0.0/8", "172.16.0.0/12, 10.1.0/16"}, "[172.16.0.0/12] [] [fd00::/8]"},
+		"no valid entry":         {[]string{"10.0.0.0/8", "10.0.0/8", "fd00::/8", "10.0.0.0/8"}, "[0.0.0.0/32] [] [::/128]"},
+		"an unrelated error":     {[]string{"fd00::/8", "fd01::/16", "backends", "bakends"}, "[10.0.0.0/8] [] [fd01::/16]"},
+		"a typo in hosts":        {[]string{"10.0.0.0/8", "10.1.0.0/16", "[192.0.2.1]", "[192.0.2.11]"}, "[10.1.0.0/16] [] [fd00::/8]"},
+		"no list":                {[]string{"udp,", "udp, sourceRanges: 10.1.0.0/16,"}, "[10.0.0.0/8] [10.1.0.0/16] [fd00::/8]"},
+		"a misspelt field":       {[]string{"sourceRanges", "sourceRange"}, before},
+		"an ambiguous frontend":  {[]string{"protocol: udp,", "protocl: udp, sourceRanges: [0.0.0.0/0],"}, before},
+		"a VIP without its dash": {[]string{"- address: 2001", "  address: 2001", "10.0.0.0/8", "0.0.0.0/0"}, before},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			used := read(t, file)
+			r := NewReloader(used, func(_ context.Context, c *Content) error {
+				used = c
+				return nil
+			})
+			// A later file that is not even YAML must not bring the old ranges back.
+			for _, text := range []string{strings.NewReplacer(test.edits...).Replace(file), "{"} {
+				write(t, used.Path, text)
+				err := r.reload(t.Context())
+				v4, v6 := used.VIPs[0].Spec.Frontends, used.VIPs[1].Spec.Frontends
+				if got := fmt.Sprint(v4[0].SourceRanges, v4[1].SourceRanges, v6[0].SourceRanges); got != test.want {
+					t.Errorf("the source ranges are %s, want %s", got, test.want)
+				}
+				if err == nil || strings.Contains(err.Error(), "applied anyway") != (test.want != before) {
+					t.Errorf("the reload returns %v", err)
+				}
 			}
 		})
 	}
