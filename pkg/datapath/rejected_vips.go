@@ -16,7 +16,8 @@ import (
 // The kernel may reject the state of one VIP, for example an IPVS scheduler without its module, or an element that
 // nftables does not accept. The datapath then excludes only the rejected VIP, and the changes of other VIPs go on in
 // the same Apply. After a rejection by IPVS, the VIP keeps the IPVS services that the kernel already has, and only
-// their ports are open. After a rejection by nftables, all ports of the VIP are closed, and the VIP is not announced.
+// their ports are open. After a rejection by nftables, a VIP that this node serves keeps its previous state, unless that
+// allows clients that it must now block. Otherwise all ports of the VIP are closed, and the VIP is not announced.
 // The datapath tries the VIP again when the wanted state changes, or after a wait. The wait doubles each time.
 
 // minBackoff and maxBackoff are the limits of the exponential backoff for a rejected VIP. Each attempt costs a few
@@ -123,8 +124,8 @@ func (s *applyStep) findVIPsRejectedByNFTables(ctx context.Context) bool {
 		// No VIP has changed, or the kernel rejects even a table without VIPs. So no single VIP is the cause.
 		return false
 	}
-	known := len(s.rejectedVIPs)
-	if err := s.bisectRejectedVIPs(ctx, changed); err != nil || len(s.rejectedVIPs) == known {
+	known := s.rejectionCount
+	if err := s.bisectRejectedVIPs(ctx, changed); err != nil || s.rejectionCount == known {
 		return false
 	}
 	// Read IPVS again, because the rejected VIPs may already have services there.
@@ -142,9 +143,53 @@ func (s *applyStep) bisectRejectedVIPs(ctx context.Context, vips model.VIPs) err
 	case errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil:
 		return err // a timeout does not show that any VIP is invalid
 	case len(vips) == 1:
-		s.recordRejection(vips[0].Addr, vipRejection{kernelState: &model.VIP{Addr: vips[0].Addr}, allPortsClosed: true, err: err})
+		s.recordNFTablesRejection(vips[0], err)
 		return nil
 	}
 	half := len(vips) / 2
 	return errors.Join(s.bisectRejectedVIPs(ctx, vips[:half]), s.bisectRejectedVIPs(ctx, vips[half:]))
+}
+
+// recordNFTablesRejection records that nftables rejects the state `want`. A VIP that is serving first falls back to the
+// state that the table has. It is closed if the table cannot be written with that state either.
+func (s *applyStep) recordNFTablesRejection(want *model.VIP, err error) {
+	earlier, have := s.rejectedVIPs[want.Addr], s.tableContent.VIPs.Find(want.Addr)
+	switch {
+	case earlier == nil && have != nil && s.isServing(want.Addr) && !allowsMoreThan(have, want):
+		s.recordRejection(want.Addr, vipRejection{kernelState: have, err: err})
+	case earlier == nil || !earlier.allPortsClosed:
+		s.recordRejection(want.Addr, vipRejection{kernelState: &model.VIP{Addr: want.Addr}, allPortsClosed: true, err: err})
+	}
+}
+
+// isServing reports whether a VIP is bound or routed to this node.
+func (d *Datapath) isServing(vip netip.Addr) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return model.Binds(d.boundVIPs, vip) || d.hasRoutedVIP(vip)
+}
+
+// allowsMoreThan reports whether the state `have` of a VIP may allow a connection that `want` blocks.
+func allowsMoreThan(have, want *model.VIP) bool {
+	if have.Exposed && !want.Exposed || !slices.Equal(have.PortRanges, want.PortRanges) || !slices.Equal(have.Relayed, want.Relayed) {
+		return true
+	}
+	ports := want.OpenPorts()
+	return slices.ContainsFunc(have.OpenPorts(), func(port model.Frontend) bool {
+		if !slices.Contains(ports, port) || slices.Contains(want.DeniedLocally, port) && !slices.Contains(have.DeniedLocally, port) {
+			return true
+		}
+		before, now := allowedNetworks(have, port), allowedNetworks(want, port)
+		return now != "" && now != before && (before == "" || now != model.NetworksOf(slices.Concat(before.Prefixes(), now.Prefixes()), want.Addr.Is4()))
+	})
+}
+
+// allowedNetworks returns the source ranges of a port, or "" if all clients may connect.
+func allowedNetworks(vip *model.VIP, port model.Frontend) model.Networks {
+	for _, ranges := range vip.SourceRanges {
+		if ranges.Frontend == port {
+			return ranges.Networks
+		}
+	}
+	return ""
 }

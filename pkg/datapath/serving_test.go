@@ -218,3 +218,53 @@ func TestAFailedReadLetsNoBoundVIPExpire(t *testing.T) {
 		})
 	}
 }
+
+func TestAServingVIPClosesOnlyIfItsRejectedRulesBlockMoreClients(t *testing.T) {
+	stateWith := func(port uint16, backend string, networks model.Networks) model.NodeState {
+		service := virtualService(vip4, port, backend)
+		state := model.NodeState{VIPs: model.Serving(service), Routed: []netip.Addr{vip4}}
+		state.VIPs[0].SourceRanges = []model.SourceRanges{{Frontend: service.Frontend, Networks: networks}}
+		state.VIPs[0].SNATs = []model.SNAT{{VIP: vip4, Proto: model.TCP, Backend: service.Backends[0].Addr, Source: model.FromClient}}
+		return state
+	}
+	const oldPod, newPod = "10.244.1.2:8080", "10.244.3.2:8080"
+	for name, test := range map[string]struct {
+		want                model.NodeState
+		losesTable, remains bool
+	}{
+		"another pod":                {want: stateWith(80, newPod, "10.0.0.0/16"), remains: true},
+		"a wider range":              {want: stateWith(80, newPod, "10.0.0.0/8"), remains: true},
+		"a narrower range":           {want: stateWith(80, newPod, "10.0.0.0/24")},
+		"another port":               {want: stateWith(81, newPod, "10.0.0.0/16")},
+		"the old rules are rejected": {want: stateWith(80, newPod, "10.0.0.0/16"), losesTable: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := NewFakeKernel(nftables.NewFake())
+				d := f.NewDatapath()
+				apply(t, d, stateWith(80, oldPod, "10.0.0.0/16"))
+				f.Table.Refuse(func(state model.NodeState) error {
+					if vip := state.VIPs.Find(vip4); vip != nil && len(vip.SourceRanges) > 0 {
+						return errors.New("cannot allocate memory")
+					}
+					return nil
+				})
+				if test.losesTable {
+					f.Table.Vanish()
+					d.Invalidate(Layers...)
+				}
+				for range 2 {
+					outcome, _ := d.Apply(t.Context(), test.want, true)
+					if !outcome.OnlyRejections || (len(outcome.Routed) > 0) != test.remains || (len(f.Table.Open()) > 0) != test.remains {
+						t.Errorf("routers may send %v, the open ports are %v, and the failures are %v", outcome.Routed, f.Table.Open(), outcome.Failed)
+					}
+					time.Sleep(2 * minBackoff)
+				}
+				f.Table.Refuse(nil)
+				if outcome := apply(t, d, test.want); len(outcome.Routed) != 1 || len(outcome.Failed) > 0 {
+					t.Errorf("after the retry routers may send %v, and the failures are %v", outcome.Routed, outcome.Failed)
+				}
+			})
+		})
+	}
+}

@@ -76,7 +76,7 @@ func (f *Fake) State() model.NodeState {
 // Open returns the open ports.
 func (f *Fake) Open() (open []model.Frontend) {
 	for _, vip := range f.State().VIPs {
-		open = append(open, openPorts(vip)...)
+		open = append(open, vip.OpenPorts()...)
 	}
 	return open
 }
