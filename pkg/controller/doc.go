@@ -1,6 +1,6 @@
-// Package controller allocates the external IPs of Services of type LoadBalancer (IPAM). It creates, updates and
-// deletes VIP objects, and writes the status of Services (status.loadBalancer.ingress, with the ipMode), VIPPools and
-// VIPs. Events, conditions and metrics report the results. Replicas use leader election.
+// Package controller allocates the external IPs of Services of type LoadBalancer (IPAM), and manages their VIP objects.
+// It writes the status of Services (status.loadBalancer.ingress, with the ipMode), VIPPools and VIPs, and reports
+// through events, conditions and metrics. Replicas use leader election.
 //
 // # Terms
 //
@@ -20,53 +20,59 @@
 //
 // # Allocation
 //
-// Creating the VIP object is the allocation: the name of the object is the address, and the API server does not accept
-// two objects with one name. Package ipam chooses the address from its in-memory state, which the informers fill.
-// VIP objects refer to their Services by UID, so Services need no finalizer: after a start, the controller finds the
-// VIP objects of deleted Services, confirms the deletion with a read from the API server, and releases the address.
-// ConfigMaps and reservations are listed in spec.owners of a VIP, and their deletion is found in the same way.
+// Package ipam chooses an address from its in-memory state, which the informers fill. The controller allocates the
+// address by creating a VIP object with that name. The API server rejects a second object with the same name.
 //
-// Every write either creates an object or has a resourceVersion precondition. So a second controller, a stale cache,
-// or a crash between two writes costs a retry, and never gives one address to two Services that do not share it. The
-// controller publishes an address in the status of a Service only after the VIP object exists, and removes it from the
-// status before it deletes the VIP object.
+// Every write creates an object or has a resourceVersion precondition. A second controller, a stale cache or a crash
+// between two writes therefore only costs a retry. Two Services never get one address unless they share it.
 //
-// A Service keeps its address while possible. An invalid annotation, a smaller or deleted pool, or a
-// request for an unavailable address does not release the address. A Service loses an address only
-// in these cases:
+// An address is in a Service's status only while its VIP object exists: the controller creates the object first, and
+// deletes it last.
+//
+// Services need no finalizer, because VIP objects refer to them by UID. After a start, the controller finds the VIP
+// objects of deleted Services, confirms each deletion with the API server, and releases the address. It does the same
+// for ConfigMaps and reservations, which a VIP lists in spec.owners.
+//
+// A free address goes to the first of these, and among equals to the oldest:
+//  1. A requester that specifies the address, or had it before.
+//  2. A requester that specifies its pool.
+//  3. Any other requester.
+//
+// # When a Service loses an address
+//
+// A Service keeps its address despite an invalid annotation, a smaller or deleted pool, or a request for an unavailable
+// address. It loses the address only in these cases:
 //   - Fairlead no longer serves the Service, or the Service drops the family.
 //   - The Service requests another address, and gets it.
-//   - The Service is edited to request another valid pool, or its labels are edited to exclude its pool. It then
-//     loses the address even if it must wait for another one.
+//   - An edit of the Service requests another valid pool, or changes its labels to exclude its pool. This applies even
+//     if the Service must then wait for an address.
 //   - Other Services use all of the Service's ports on a shared address.
 //   - For 30 s the Service could not share with a Service that had the address first, and it gets another address.
 //   - The Service is a guest, and is removed from the ConfigMap entry.
 //   - No pool covers the address, and its pool has the policy Reassign.
-//
-// If a Service requires both families and only one is available, the controller releases addresses
-// that were never published.
+//   - The address was never published, and the Service requires a second family that is unavailable.
 //
 // # Invalid values
 //
-// One rule applies to invalid values in Services, VIPPools and ConfigMaps. A value is one annotation, one
-// ConfigMap key or one innermost field, and a list or a selector is one value. A value above a limit of the
-// pool counts as invalid.
-//   - An invalid value keeps only what it produced before, as stored in the VIP objects. Every other edit
-//     applies at once.
-//   - A new address or port that depends on an invalid value waits.
-//   - Nothing is guessed, and no previous version is kept in memory, so a restart changes nothing.
+// A value is one annotation, one ConfigMap key or one innermost field. A list or a selector is one value, and so are
+// the three annotations that choose backends. A value above a limit of the pool counts as invalid.
 //
-// It follows that:
-//   - An invalid annotation can also freeze a setting that came from the pool or another annotation. The three
-//     annotations that choose backends count as one value.
-//   - If a pool's backends.kind changes while its backend addresses or selector are invalid, ports keep their backends,
-//     or close if serviceBackends forbids those.
+// The same rules apply to Services, VIPPools and ConfigMaps:
+//   - An invalid value keeps only what it produced before, as stored in the VIP objects. Every other edit applies at
+//     once. Source ranges keep nothing: their valid entries apply.
+//   - A new address or port that depends on an invalid value waits.
+//   - The controller guesses nothing and keeps no earlier version in memory, so a restart changes nothing.
+//
+// Three consequences are easy to miss:
+//   - An invalid annotation can freeze a setting that came from the pool or from another annotation.
+//   - If a pool's backends.kind changes while its backend addresses or selector are invalid, ports keep their backends.
+//     They close if serviceBackends forbids those.
 //   - While a ConfigMap line has an invalid Service name, other Services cannot be removed from its address.
 //
 // # Limits
 //
-// The controller never changes a node or the holder of a VIP, and never deletes a VIP object that a user created. In
-// the Services of other load balancers, it only removes addresses that came from Fairlead. It does not promise an
-// order between Services created at the same moment. A free address goes to a requester that specifies it or had it
-// before, then to one that specifies its pool, and then to any other. Among equals, the oldest comes first.
+//   - The controller never changes a node or the holder of a VIP.
+//   - It never deletes a VIP object that a user created.
+//   - From the Services of other load balancers, it only removes addresses that came from Fairlead.
+//   - It promises no order between Services that are created at the same moment.
 package controller

@@ -44,10 +44,12 @@ func (a *Allocator) findFree(r *Request, want *AddressRequest, pools []*vipPool)
 	return found, nil
 }
 
-// lowestFree finds the lowest free address of a pool. It skips addresses that are in the status of another Service,
-// because clients may use them even though the VIP object is missing. It also skips the addresses that a ConfigMap maps,
-// or that the pool holds back for another Service's spec.externalIPs (see isHeldForExternalIPs). An address that some
-// Service previously had, now requests, or lists in spec.externalIPs is chosen only if no other is found.
+// lowestFree finds the lowest free address of a pool. It skips an address if:
+//   - Another Service has it in its status. Clients may use it even without a VIP object.
+//   - A ConfigMap maps it.
+//   - The pool holds it back for another Service's spec.externalIPs (see isHeldForExternalIPs).
+//
+// An address comes last if a Service had it before, requests it, or lists it in spec.externalIPs.
 func (a *Allocator) lowestFree(
 	p *vipPool, family iprange.Family, requester Requester,
 ) (netip.Addr, bool) {
