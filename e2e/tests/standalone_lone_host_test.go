@@ -91,3 +91,20 @@ func TestACautiousCleanupLeavesWhatOthersMayUse(t *testing.T) {
 		t.Errorf("cleanup has changed the settings from\n%s\nto\n%s", changed, got)
 	}
 }
+
+func TestACautiousCleanupMakesNoRouter(t *testing.T) {
+	s, ctx := connect(t)
+	balancer := s.StartBalancerForTest(t, loneHost, "/run/lb.yaml", strings.Replace(loneFile, "Direct", "Masquerade", 1))
+	waitForOutput(t, s, loneHost, "ip addr", loneVIP)
+	must(t, balancer.Terminate(withTimeout(ctx, t), syscall.SIGTERM))
+	for _, step := range []struct {
+		flags     string
+		isGuarded bool
+	}{{"--cautious", true}, {"", false}} {
+		out, err := s.Output(ctx, loneHost, "sh", "-ec", "fairlead-lb cleanup "+step.flags+"; sysctl net.ipv4.ip_forward; nft list ruleset")
+		must(t, err)
+		if strings.Contains(out, "ip_forward = 1") != step.isGuarded || strings.Contains(out, "chain forward-guard {") != step.isGuarded {
+			t.Errorf("after cleanup %s, want forwarding and its guard: %t, but got:\n%s", step.flags, step.isGuarded, out)
+		}
+	}
+}

@@ -12,6 +12,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath/netif"
 	"github.com/fairlead/fairlead/pkg/datapath/nftables"
 	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 // removeFromHost removes the kernel state that a speaker with --placement=host, or fairlead-lb, has created.
@@ -50,7 +51,9 @@ func removeFromHost(ctx context.Context, node *Node) (removed []string, err erro
 	}
 	removed, err = datapath.Cleanup(ctx, l.table, l.balancer(), node.addresses(addresses))
 	if err == nil {
-		removed = append(removed, "nftables table inet "+cmp.Or(node.Table, nftables.DefaultTable))
+		var exception string
+		exception, err = l.keepForwardGuard(ctx, addresses)
+		removed = append(removed, "nftables table inet "+cmp.Or(node.Table, nftables.DefaultTable)+exception)
 	}
 	other := StandaloneTable
 	if node.standalone() {
@@ -62,6 +65,26 @@ func removeFromHost(ctx context.Context, node *Node) (removed []string, err erro
 		errShared = l.ipvs.ResetIdleTimeout()
 	}
 	return removed, errors.Join(err, errShared)
+}
+
+// keepForwardGuard writes a table with only the chain forward-guard, if a cautious cleanup leaves the forwarding on that
+// fairlead-lb has turned on. Otherwise the host would become a router. The result completes the line about the removed table.
+func (l *Layers) keepForwardGuard(ctx context.Context, addresses *netif.Kernel) (exception string, err error) {
+	if !l.node.Cautious || !l.node.standalone() {
+		return "", nil
+	}
+	changes, err := l.node.sysctls("", "").ForwardingChanges()
+	if err != nil || len(changes) == 0 {
+		return "", err
+	}
+	guards, _, err := addresses.ForwardGuards(changes)
+	if err == nil {
+		_, err = l.table.Sync(ctx, model.NodeState{Shared: model.Shared{Plain: true, ForwardGuards: guards}})
+	}
+	if err != nil {
+		return "", fmt.Errorf("this host now routes between its networks, because the chain forward-guard cannot be kept: %w", err)
+	}
+	return ", except for the chain forward-guard. It keeps this host from routing between its networks until the next reboot", nil
 }
 
 // removeIsolated removes the kernel state that a speaker with --placement=isolated has created. It removes the nftables
