@@ -16,23 +16,38 @@ func (j *judge) checkSettings(s serviceView, t *frontendState, reply Reply) {
 	if s.blocksClient() && len(reply.Answers) > 0 && !j.isTableMissing() {
 		j.reportViolation("settings", "%v answers a client outside its source ranges", reply.Frontend)
 	}
+	j.checkSourceIP(s, t, reply)
 	if len(j.faults) > 0 || j.now < t.mayBreakUntil {
 		return
 	}
 	for _, answer := range reply.Answers {
 		owner, _, isPod := strings.Cut(answer.Backend, "-")
-		keepsSource := s.isLocal() && isPod && !s.usesNodes() || slices.Contains([]string{"Transparent", "Direct", "Tunnel"}, s.forwarding())
 		switch {
 		case isPod && owner != s.name:
 			j.reportViolation("bystanders", "pod %s answers at %v", answer.Backend, reply.Frontend)
 		case j.conditionExplains(s.name) || j.conditionLags(s) || j.now < j.editedAt[s.name]+editTime:
 			return
-		case keepsSource && !s.usesRelay() && !answer.SawClient && s.anyPod(s.isReady):
-			j.reportViolation("settings", "%v: %s does not see the client's source IP", reply.Frontend, answer.Backend)
 		case s.settings["sessionAffinity"] != "" && last != "" && last != answer.Backend:
 			j.reportViolation("settings", "%v has session affinity, and both %s and %s answer", reply.Frontend, last, answer.Backend)
 		}
 		last, t.lastBackend = answer.Backend, answer.Backend
+	}
+}
+
+// checkSourceIP wants backends to see the client, also while pods come and go. Faults excuse only SNAT in place of a
+// tunnel or of DSR, and SNAT for an aggregate.
+func (j *judge) checkSourceIP(s serviceView, t *frontendState, reply Reply) {
+	if s.usesRelay() || j.conditionExplains(s.name) || j.conditionLags(s) {
+		return
+	}
+	isQuiet := len(j.faults) == 0 && j.now >= t.mayBreakUntil
+	hasAggregate := s.poolSettings["aggregate.ipv4Length"]+s.poolSettings["aggregate.ipv6Length"] != ""
+	for _, answer := range reply.Answers {
+		isLocal := s.isLocal() && strings.Contains(answer.Backend, "-") && !s.usesNodes()
+		avoidsSNAT := slices.Contains([]string{"Transparent", "Direct", "Tunnel"}, s.forwarding()) && s.anyPod(s.isReady)
+		if !answer.SawClient && (isLocal && (isQuiet || !hasAggregate) || avoidsSNAT && isQuiet) {
+			j.reportViolation("settings", "%v: %s does not see the client's source IP", reply.Frontend, answer.Backend)
+		}
 	}
 }
 
