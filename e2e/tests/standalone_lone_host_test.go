@@ -94,6 +94,7 @@ func TestACautiousCleanupLeavesWhatOthersMayUse(t *testing.T) {
 
 func TestACautiousCleanupMakesNoRouter(t *testing.T) {
 	s, ctx := connect(t)
+	runShellWithCleanup(t, s, loneHost, "sysctl -w net.ipv4.ip_forward=0", "sysctl -w net.ipv4.ip_forward=1")
 	balancer := s.StartBalancerForTest(t, loneHost, "/run/lb.yaml", strings.Replace(loneFile, "Direct", "Masquerade", 1))
 	waitForOutput(t, s, loneHost, "ip addr", loneVIP)
 	must(t, balancer.Terminate(withTimeout(ctx, t), syscall.SIGTERM))
