@@ -36,6 +36,8 @@ type NodeInfo struct {
 	// TunnelEndpoints are the addresses at which the node decapsulates IPIP packets for its pods, at most one
 	// for each address family.
 	TunnelEndpoints []netip.Addr
+	// AwaitsTunnels is true from a node's shutdown or reboot until its next speaker has tested the tunnels.
+	AwaitsTunnels bool
 	model.NodeFacts
 	// TunnelFailures lists the frontends for which test packets sent through an IPIP tunnel to the node fail.
 	TunnelFailures model.TunnelFailures
