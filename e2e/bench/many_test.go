@@ -124,7 +124,7 @@ func newManyVIPs(b *testing.B, s *scenario.Scenario) *manyVIPs {
 	defer cancel()
 	s.NamedPool(b, "many", func(pool *v1alpha1.VIPPool) {
 		scenario.OnNodes(failoverNodes[:1]...)(&pool.Spec)
-	}, "10.87.64.0/23")
+	}, "10.87.64.0/22")
 	vips := scenario.EnvNumber(b, vipsVariable, 0)
 	_, err := s.AddPod(ctx, cluster.Pod{
 		Name: "many", Namespace: scenario.Namespace, Node: failoverNodes[2],

@@ -32,8 +32,17 @@ func (s *State) signalNewHolderOfOwnVIP(before, now Identity) {
 	}
 }
 
-// LastHandover returns the old and the new holder of a VIP if the old holder has just handed the VIP over.
-func (e *Elector) LastHandover(vip string) (from, to string) {
-	e.updateState(func(now Instant) { from, to = e.electionState.LastHandover(now, vip) })
-	return from, to
+// Handover names the old and the new holder of a VIP.
+type Handover struct{ From, To string }
+
+// LastHandovers returns the result of State.LastHandover for each VIP. It takes a list, because reading the clock for
+// each VIP would slow the move of a thousand.
+func (e *Elector) LastHandovers(vips ...string) []Handover {
+	found := make([]Handover, len(vips))
+	e.updateState(func(now Instant) {
+		for i, vip := range vips {
+			found[i].From, found[i].To = e.electionState.LastHandover(now, vip)
+		}
+	})
+	return found
 }

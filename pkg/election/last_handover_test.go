@@ -41,13 +41,13 @@ func TestTheNewHolderKnowsOfAHandoverOfManyVIPs(t *testing.T) {
 		eventually(t, "node b holds all VIPs except one", b.holdsCount(many-1))
 		synctest.Wait()
 		for i, vip := range allVIPs() {
-			if from, to := b.LastHandover(vip.Name); i > 0 && from+to != "ab" || i == 0 && from+to != "" {
-				t.Errorf("%s has moved from %q to %q", vip.Name, from, to)
+			if got := b.LastHandovers(vip.Name)[0]; i > 0 && got != (Handover{"a", "b"}) || i == 0 && got != (Handover{}) {
+				t.Errorf("%s has the handover %+v", vip.Name, got)
 			}
 		}
 		time.Sleep(2 * recentHandover)
-		if from, to := b.LastHandover(allVIPs()[1].Name); from+to != "" {
-			t.Errorf("later the VIP has still just moved from %q to %q", from, to)
+		if got := b.LastHandovers(allVIPs()[1].Name)[0]; got != (Handover{}) {
+			t.Errorf("later the VIP still has the handover %+v", got)
 		}
 	})
 }

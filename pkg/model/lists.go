@@ -119,3 +119,14 @@ func IndexBy[T any, K comparable](all []T, key func(T) K) map[K][]T {
 	}
 	return index
 }
+
+// Memoize wraps ask so that it is called only once for each key.
+func Memoize[K comparable, V any](ask func(K) V) func(K) V {
+	answers := map[K]V{}
+	return func(key K) V {
+		if _, known := answers[key]; !known {
+			answers[key] = ask(key)
+		}
+		return answers[key]
+	}
+}

@@ -43,32 +43,18 @@ func (s *Speaker) loadHandovers(ctx context.Context) {
 
 // planHandovers starts the handovers of the VIPs that are moving, and adds all handovers to the desired state.
 func (s *Speaker) planHandovers(ctx context.Context, state *model.NodeState, status election.Status) {
-	if s.config.Kernel.Handover == nil || s.config.LastHandover == nil {
+	if s.config.Kernel.Handover == nil || s.config.LastHandovers == nil {
 		return
 	}
 	nodeByAddress := sync.OnceValue(func() map[netip.Addr]string { return nodesByAddress(status.Peers) })
 	view := handover.View{
 		VIPs: state.VIPs, Bindings: state.Bindings, LacksAPI: status.LacksAPI,
-		Leaving: map[netip.Addr]bool{}, From: map[netip.Addr]netip.Addr{}, To: map[netip.Addr]netip.Addr{},
 		Holder: func(vip netip.Addr) string { return s.elector.ActingHolder(viprequest.VIPName(vip)).Node },
-		Peer: func(addr netip.Addr) handover.Peer {
+		Peer: model.Memoize(func(addr netip.Addr) handover.Peer {
 			return handoverPeer(status.Peers.Find(nodeByAddress()[addr]), addr)
-		},
+		}),
 	}
-	for was, r := range s.vipStates.oldAndNewRows() {
-		arrives := r.heldByThisNode && !r.mayBeLeavingThisNode && (!was.heldByThisNode || was.mayBeLeavingThisNode)
-		if r.mayBeLeavingThisNode {
-			view.Leaving[r.addr] = true
-		} else if !arrives {
-			continue
-		}
-		switch from, to := s.config.LastHandover(r.vip.Name); {
-		case arrives && to == s.config.Node:
-			s.addHandoverPeer(view.From, r, status.Peers.Find(from))
-		case !arrives && from == s.config.Node && was.boundInterface != "" && !s.isStopping:
-			s.addHandoverPeer(view.To, r, status.Peers.Find(to))
-		}
-	}
+	s.addMovingVIPs(&view, status.Peers)
 	if obstacle := s.datapath.HandoverObstacle(); obstacle != nil && len(view.From)+len(view.To) > 0 {
 		if len(view.From) > 0 {
 			klog.FromContext(ctx).Error(obstacle, "The open connections of VIPs that move to this node are reset")
@@ -76,6 +62,33 @@ func (s *Speaker) planHandovers(ctx context.Context, state *model.NodeState, sta
 		view.From, view.To = nil, nil
 	}
 	state.Handovers = s.handovers.Update(view)
+}
+
+// addMovingVIPs adds the VIPs that are leaving this node or have just arrived to a view.
+func (s *Speaker) addMovingVIPs(view *handover.View, peers election.PeerStatuses) {
+	view.Leaving, view.From, view.To = map[netip.Addr]bool{}, map[netip.Addr]netip.Addr{}, map[netip.Addr]netip.Addr{}
+	var moving []*vipStateRow
+	for was, r := range s.vipStates.oldAndNewRows() {
+		if r.mayBeLeavingThisNode {
+			view.Leaving[r.addr] = true
+		}
+		leaves := r.mayBeLeavingThisNode && was.boundInterface != "" && !s.isStopping
+		arrives := r.heldByThisNode && !r.mayBeLeavingThisNode && (!was.heldByThisNode || was.mayBeLeavingThisNode)
+		if leaves || arrives {
+			moving = append(moving, r)
+		}
+	}
+	if len(moving) == 0 {
+		return
+	}
+	for i, last := range s.config.LastHandovers(model.Map(moving, func(r *vipStateRow) string { return r.vip.Name })...) {
+		switch r := moving[i]; {
+		case r.mayBeLeavingThisNode && last.From == s.config.Node:
+			s.addHandoverPeer(view.To, r, peers.Find(last.To))
+		case !r.mayBeLeavingThisNode && last.To == s.config.Node:
+			s.addHandoverPeer(view.From, r, peers.Find(last.From))
+		}
+	}
 }
 
 func (s *Speaker) handoverReport() model.HandoverReport {

@@ -74,6 +74,9 @@ func appendIfNonZero[T comparable](list []T, item T) []T {
 
 // Equal reports whether two states need the same table.
 func Equal(a, b model.NodeState) bool {
+	if a.Handovers.IsEmpty() != b.Handovers.IsEmpty() { // a move of many VIPs should not wait for the comparison of their elements
+		return false
+	}
 	old, wanted, err := changedContents(a, b)
 	return err == nil && wanted.diffFrom(old).size() == 0
 }

@@ -103,7 +103,7 @@ func (b *clientBatch) send(ctx context.Context, allowed func(vip netip.Addr) boo
 		next = time.Now().Add(roundEvery)
 		for from := 0; from < len(b.clients); from += packetsAtOnce {
 			to := min(from+packetsAtOnce, len(b.clients))
-			sent := b.sendRound(b.clients[from:to], reached[from:to], memoize(allowed))
+			sent := b.sendRound(b.clients[from:to], reached[from:to], model.Memoize(allowed))
 			sleep(ctx, b.rateLimiter.ReserveN(time.Now(), sent).Delay())
 		}
 	}
@@ -154,17 +154,6 @@ func (b *clientBatch) destroySockets(ctx context.Context, spared func(model.Sock
 			"hang")
 	default:
 		b.err = cmp.Or(b.err, err)
-	}
-}
-
-// memoize wraps ask so that it is called only once for each address.
-func memoize(ask func(netip.Addr) bool) func(netip.Addr) bool {
-	answers := map[netip.Addr]bool{}
-	return func(vip netip.Addr) bool {
-		if _, known := answers[vip]; !known {
-			answers[vip] = ask(vip)
-		}
-		return answers[vip]
 	}
 }
 

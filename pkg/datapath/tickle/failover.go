@@ -31,7 +31,7 @@ func (b *clientBatch) sendAfterFailover(ctx context.Context) {
 	waiting := b.clients
 	sleep(ctx, b.LateReplies)
 	pollUntil(ctx, func() bool {
-		isReady := memoize(isServed)
+		isReady := model.Memoize(isServed)
 		b.clients = nil
 		waiting = slices.DeleteFunc(waiting, func(c client) bool {
 			if !isReady(c.frontend.Addr()) {

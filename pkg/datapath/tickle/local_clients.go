@@ -68,7 +68,7 @@ func (t *Tickler) handleReleases(ctx context.Context, releases []release) {
 		pollUntil(ctx, func() bool { return t.anyVIPIsServed(used) })
 		// Skip the VIPs that are still local addresses of this node. Such a VIP may have moved back, or the node may
 		// keep the address because it is a DSR backend or runs kube-proxy in ipvs mode.
-		isGone := memoize(func(vip netip.Addr) bool { return t.ServedElsewhere(vip) && !t.Kernel.IsLocal(vip) })
+		isGone := model.Memoize(func(vip netip.Addr) bool { return t.ServedElsewhere(vip) && !t.Kernel.IsLocal(vip) })
 		b.removeIf(func(c client) bool { return !isGone(c.frontend.Addr()) })
 		// Do not destroy the sockets of Fairlead's PROXY protocol relay. The relay would react by sending its clients
 		// resets from a VIP that this node no longer has, and these clients have already been prompted to reconnect.
@@ -149,7 +149,7 @@ func (t *Tickler) handleArrivals(ctx context.Context, arrivals []vipArrival) {
 // refreshIPv6Routes makes this node's IPv6 sockets look up their route to the VIP again. With their cached route, they would send
 // their responses to the tickle ACKs to the node that had the VIP before.
 func (b *clientBatch) refreshIPv6Routes() {
-	isProgram, done := memoize(b.Kernel.IsLocal), map[netip.Addr]bool{}
+	isProgram, done := model.Memoize(b.Kernel.IsLocal), map[netip.Addr]bool{}
 	for _, c := range b.clients {
 		if vip := c.frontend.Addr(); vip.Is6() && !done[vip] && isProgram(c.addr.Addr()) {
 			done[vip] = true
