@@ -72,7 +72,7 @@ func (s *applyStep) syncHandovers() {
 		}
 	}
 	mayHaveDrifted := len(want.Keeping) > 0 && s.cacheValidity[LayerAddresses] != cacheValid
-	if !have.routesKnown || mayHaveDrifted || !slices.Equal(successorsOf(have.keeping), successorsOf(want.Keeping)) {
+	if !have.routesKnown || mayHaveDrifted || !slices.Equal(model.Successors(have.keeping), model.Successors(want.Keeping)) {
 		changed, err := s.kernel.Addresses.SyncHandoverRoutes(want.Keeping)
 		s.outcome.Writes += changed
 		have.routesKnown = err == nil
@@ -86,16 +86,6 @@ func (s *applyStep) syncHandovers() {
 		}
 	}
 	have.keeping = want.Keeping
-}
-
-// successorsOf returns what the routes depend on: the new holders and their slots.
-func successorsOf(keeping []model.Keeping) (successors []model.Keeping) {
-	for _, kept := range keeping {
-		if next := (model.Keeping{Via: kept.Via, Slot: kept.Slot}); !kept.Ending && !slices.Contains(successors, next) {
-			successors = append(successors, next)
-		}
-	}
-	return successors
 }
 
 func (s *applyStep) syncPredecessors() error {

@@ -72,6 +72,16 @@ type Keeping struct {
 	Ending bool
 }
 
+// Successors returns each new holder with its slot once. The other fields of the result are empty.
+func Successors(keeping []Keeping) (successors []Keeping) {
+	for _, kept := range keeping {
+		if next := (Keeping{Via: kept.Via, Slot: kept.Slot}); !kept.Ending && !slices.Contains(successors, next) {
+			successors = append(successors, next)
+		}
+	}
+	return successors
+}
+
 // SuccessorSlots limits the number of new holders, in each IP family, through which one node finishes connections.
 const SuccessorSlots = 64
 

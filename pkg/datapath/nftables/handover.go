@@ -26,8 +26,8 @@ const (
 	probesAnswered               = "probes-answered"
 )
 
-// passedMark is the bit of the conntrack mark that a passed connection has.
-const passedMark = 0x1000
+// The bits of the conntrack mark that a passed connection has on the new and on the old holder.
+const passedMark, keptMark = 0x1000, 0x2000
 
 // handoverMargin is how long after the end of a handover the kernel removes its elements. That matters only without a
 // speaker. A running speaker must remove them first, because deleting a missing element fails.
@@ -41,12 +41,15 @@ func appendHandovers(elements []setElement, s model.Shared) []setElement {
 		elements = appendPassing(elements, p, s.UsesPortRanges)
 	}
 	for _, k := range s.Handovers.Keeping {
-		if !k.Ending {
+		if expires := k.Until.Add(handoverMargin); !k.Ending {
 			elements = append(elements,
-				setElement{setName: byFamily(k.VIP, kept4, kept6), addr: k.VIP, expires: k.Until.Add(handoverMargin)},
-				setElement{setName: byFamily(k.VIP, replyVia4, replyVia6), addr: k.VIP, value: markValue(model.SuccessorMark(k.Slot))},
-				setElement{setName: byFamily(k.VIP, successors4, successors6), addr: k.VIP, value: k.Via.String()})
+				setElement{setName: byFamily(k.VIP, kept4, kept6), addr: k.VIP, expires: expires},
+				setElement{setName: byFamily(k.VIP, replyVia4, replyVia6), addr: k.VIP, value: markValue(model.SuccessorMark(k.Slot)), expires: expires})
 		}
+	}
+	for _, next := range model.Successors(s.Handovers.Keeping) {
+		elements = append(elements,
+			setElement{setName: byFamily(next.Via, successors4, successors6), addr: markKey(model.SuccessorMark(next.Slot)), value: next.Via.String()})
 	}
 	return elements
 }
@@ -77,7 +80,7 @@ func appendPassing(elements []setElement, p model.Passing, hasRanges bool) []set
 // goroutine may call it.
 func (t *Table) Handovers() (found model.Handovers, err error) {
 	elements, err := t.dump(passing4, passing6, kept4, kept6, replyVia4, replyVia6, successors4, successors6)
-	slots, successors := map[netip.Addr]int{}, map[netip.Addr]netip.Addr{}
+	marks, successors := map[netip.Addr]model.Mark{}, map[setElement]netip.Addr{}
 	for _, e := range elements {
 		switch e.setName {
 		case passing4, passing6:
@@ -86,13 +89,14 @@ func (t *Table) Handovers() (found model.Handovers, err error) {
 			found.Keeping = append(found.Keeping, model.Keeping{VIP: e.addr, Until: e.expires.Add(-handoverMargin)})
 		case replyVia4, replyVia6:
 			mark, _ := strconv.ParseUint(e.value, 10, 32) // decodeValue has formatted the number
-			slots[e.addr] = model.Mark(mark).SuccessorSlot()
+			marks[e.addr] = model.Mark(mark)
 		default:
-			successors[e.addr], _ = netip.ParseAddr(e.value)
+			successors[setElement{setName: e.setName, addr: e.addr}], _ = netip.ParseAddr(e.value)
 		}
 	}
 	for i, k := range found.Keeping {
-		found.Keeping[i].Via, found.Keeping[i].Slot = successors[k.VIP], slots[k.VIP]
+		found.Keeping[i].Via = successors[setElement{setName: byFamily(k.VIP, successors4, successors6), addr: markKey(marks[k.VIP])}]
+		found.Keeping[i].Slot = marks[k.VIP].SuccessorSlot()
 	}
 	return found, err
 }
