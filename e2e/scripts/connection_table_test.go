@@ -23,9 +23,8 @@ type tableEntry struct {
 	service   model.Frontend // zero: IPVS does not know the connection
 	untracked bool           // conntrack does not
 	counted   bool           // see openIdleConnections
-	// passedTo is the backend in IPVS of a passed connection. kept is true once a new holder has passed a packet to this node.
+	// passedTo is the backend in IPVS of a passed connection.
 	passedTo netip.AddrPort
-	kept     bool
 }
 
 func (e tableEntry) ipvsBackend() netip.AddrPort { return cmp.Or(e.passedTo, e.Backend) }

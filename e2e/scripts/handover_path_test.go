@@ -84,17 +84,23 @@ func (n *node) receiveFromClient(s segment) (at *node, result fate) {
 		return n, getsReset
 	}
 	to, isPassedPort := passTo(state.Handovers, s.frontend())
-	isOfOldHolder := slices.ContainsFunc(state.Handovers.Predecessors, func(p model.Predecessor) bool { return p.Addr == s.client.Addr() })
-	if !isPassedPort || isOfOldHolder || s.home == n {
+	if !isPassedPort || isOfOldHolder(state.Handovers, s) || s.home == n {
 		return n, notPassed
 	}
 	entry, found := n.scheduleToOldHolder(s, to)
 	if !found {
 		return n, notPassed
 	}
-	n.kernel.connections.add(entry)
+	return n.sendFirstPacket(s, entry, clientTTL)
+}
+
+// sendFirstPacket passes the first packet of a connection on. Conntrack keeps the entry only if the packet leaves the node.
+func (n *node) sendFirstPacket(s segment, entry tableEntry, ttl int) (*node, fate) {
+	if !slices.Contains(n.dropsPassed, n.name) {
+		n.kernel.connections.add(entry)
+	}
 	n.kernel.handovers.unproven[s.passedClient()] = time.Now().Add(unprovenTimeout)
-	return n.sendToOldHolder(s, entry, clientTTL)
+	return n.sendToOldHolder(s, entry, ttl)
 }
 
 // scheduleToOldHolder returns the entry that IPVS makes for a packet with the mark of an old holder.
@@ -119,7 +125,10 @@ func (n *node) sendToOldHolder(s segment, entry tableEntry, ttl int) (*node, fat
 		if s.probe != 0 {
 			return n, getsLost
 		}
-		return n.answer(s, getsReset, entry.kept)
+		return n.answer(s, getsReset, entry.Kept)
+	}
+	if slices.Contains(n.dropsPassed, n.name) {
+		return n, getsLost
 	}
 	return n.sendOnLink(s, n.hostOf(to), min(ttl, highestPassedTTL))
 }
@@ -149,23 +158,40 @@ func (n *node) receiveFromNode(s segment, ttl int) (*node, fate) {
 		return n, getsLost
 	}
 	entry, found := n.kernel.connections.find(s.client, s.to)
-	if entry.kept = entry.kept || keeps; found {
+	entry.Kept = entry.Kept || keeps
+	if found {
 		n.kernel.connections.add(entry)
 	}
 	switch {
 	case keeps && s.home == n: // conntrack has the packet as one that has left this node
 		return n.answer(s, getsReset, false)
 	case n.hasBackendFor(s):
-		return n.answer(s, arrives, entry.kept)
+		return n.answer(s, arrives, entry.Kept)
 	case entry.Passed:
 		return n.sendToOldHolder(s, entry, ttl-1)
 	case keeps:
-		return n.answer(s, getsReset, true)
+		return n.receiveUnknown(s, ttl)
 	}
 	if _, hasBackend := n.scheduleConnection(s.client, s.to, false); hasBackend {
 		return n.answer(s, getsReset, false)
 	}
 	return n, getsLost
+}
+
+// receiveUnknown is chain unknown-connection.
+func (n *node) receiveUnknown(s segment, ttl int) (*node, fate) {
+	written := n.kernel.table.State().Handovers
+	if to, isPassedPort := passTo(written, s.frontend()); isPassedPort && s.probe == 0 && !isOfOldHolder(written, s) {
+		if entry, found := n.scheduleToOldHolder(s, to); found {
+			entry.Kept = true
+			return n.sendFirstPacket(s, entry, ttl-1)
+		}
+	}
+	return n.answer(s, getsReset, true)
+}
+
+func isOfOldHolder(written model.Handovers, s segment) bool {
+	return slices.ContainsFunc(written.Predecessors, func(p model.Predecessor) bool { return p.Addr == s.client.Addr() })
 }
 
 // hasKeptRoute reports whether a routing rule makes passed packets local.
@@ -177,7 +203,7 @@ func (n *node) hasKeptRoute(vip netip.Addr) bool {
 func (n *node) successorFor(vip netip.Addr) *node {
 	for _, kept := range n.kernel.table.State().Handovers.Keeping {
 		for via, slot := range n.kernel.addresses.Successors() {
-			if kept.VIP == vip && !kept.Ending && slot == kept.Slot && via.Is4() == vip.Is4() {
+			if kept.VIP == vip && n.kernel.handovers.kept.has(vip) && slot == kept.Slot && via.Is4() == vip.Is4() {
 				return n.hostOf(via)
 			}
 		}
@@ -216,7 +242,7 @@ func (n *node) routeReply(s segment, isReset, isKept bool) *node {
 			n.kernel.handovers.answered[s.probe] = time.Now().Add(answerTimeout)
 			return nil
 		}
-		isKept = entry.Passed && entry.kept
+		isKept = entry.Passed && entry.Kept
 	}
 	return nil
 }
@@ -243,6 +269,10 @@ func (p *scriptRun) handoverFaultCommands() map[string]command {
 	return map[string]command{
 		"strict-conntrack": silentCommand("[NODE...]", func(args []string) error {
 			p.locked(func() { p.strictConntrack = args })
+			return nil
+		}),
+		"drop-passed": silentCommand("[NODE...]", func(args []string) error {
+			p.locked(func() { p.dropsPassed = args })
 			return nil
 		}),
 		"filter": silentCommand("[ADDRESS...]", func(args []string) error {

@@ -18,13 +18,18 @@ type idleClient struct {
 // It replaces a client that has got a reset. The caller holds mu.
 func (s *stage) keepIdleClient(f stories.Frontend) (hangs bool) {
 	if c := s.idleClients[f]; c != nil && !c.wasReset {
-		c.wasPassed = c.wasPassed || slices.ContainsFunc(s.nodes, func(n *node) bool {
+		isPassed := slices.ContainsFunc(s.nodes, func(n *node) bool {
 			if n.kernel == nil {
 				return false
 			}
 			entry, _ := n.kernel.connections.find(c.Client, c.To)
 			return entry.Passed
 		})
+		// IPVS does not count this client, so the old holder would finish while only it knows the open connection.
+		if c.wasPassed && !isPassed && s.subscriberOutcome(c.subscriber) == "served" {
+			s.sendACK(c.subscriber)
+		}
+		c.wasPassed = c.wasPassed || isPassed
 		return c.wasPassed && s.subscriberOutcome(c.subscriber) == "untold"
 	}
 	c := &subscriber{host: "idle", isUncounted: true}

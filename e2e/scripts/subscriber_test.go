@@ -119,7 +119,8 @@ func (w *world) subscribe(frontend, host string) error {
 // holderFor returns the node that takes the next packet of a subscriber, or nil.
 func (w *world) holderFor(s *subscriber) (n *node) {
 	vip := s.To.Addr()
-	if ways := w.entryNodes(vip); s.node != nil && s.node.kernel != nil && s.node.isLocal(vip) {
+	ways := w.entryNodes(vip)
+	if s.node != nil && s.node.kernel != nil && s.node.isLocal(vip) {
 		n = s.node
 	} else if len(ways) > 0 {
 		n = ways[int(s.Client.Port())%len(ways)]
@@ -207,7 +208,7 @@ func (w *world) publish(host string) error {
 			return fmt.Errorf("no node has the connection from %s", s.Client)
 		}
 		entry, _ := w.nodes[i].kernel.connections.find(s.Client, s.To)
-		if _, result := w.nodes[i].answer(s.segment(), arrives, entry.kept); result != arrives {
+		if _, result := w.nodes[i].answer(s.segment(), arrives, entry.Kept); result != arrives {
 			return fmt.Errorf("the message to %s got lost", s.Client)
 		}
 	}

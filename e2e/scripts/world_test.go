@@ -53,6 +53,7 @@ type world struct {
 	silentBackends      map[netip.Addr]bool // backends that do not answer
 	firewalledAddresses map[netip.Addr]bool // all firewalls have a rule against them, which stops no packet
 	podsWithPolicy      map[netip.Addr]bool // pods that answer no checks of other nodes
+	dropsPassed         []string            // the nodes whose own firewall drops the packets that they pass on
 	filteredClients     map[netip.Addr]bool // the switch drops their packets if a node sends them
 	router              router
 	lanSwitch           networkSwitch

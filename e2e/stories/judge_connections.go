@@ -44,25 +44,11 @@ func (j *judge) checkHang(t *frontendState, reply Reply) {
 
 // checkIdleClient wants a reset for an idle client whose connection through an old holder has ended.
 func (j *judge) checkIdleClient(s serviceView, t *frontendState, reply Reply) {
-	if !reply.IdleClientHangs || reply.Failure != "" || len(j.faults) > 0 || j.isChanging(s.name) || j.mayHaveForgottenClients() {
+	if !reply.IdleClientHangs || reply.Failure != "" || len(j.faults) > 0 || j.isChanging(s.name) {
 		t.idleClientOKAt = j.now
 	} else if j.now > t.idleClientOKAt+resetTime+j.slack {
 		j.reportViolation("connections", "an idle client of %v has got no reset after its connection through an old holder ended", reply.Frontend)
 	}
-}
-
-// mayHaveForgottenClients reports whether another program has emptied IPVS, or two nodes have lost their power.
-func (j *judge) mayHaveForgottenClients() bool {
-	powerCuts := 0
-	for f := range j.beganAt {
-		switch f.Kind {
-		case "damage-ipvs":
-			return true
-		case "poweroff":
-			powerCuts++
-		}
-	}
-	return powerCuts > 1
 }
 
 // keepsConnections reports whether a pod, a node or the server has run all the time, and no setting ends its connections.

@@ -101,8 +101,7 @@ func TestTheOldHolderFinishesConnections(t *testing.T) {
 	n.awaitNoHandover()
 }
 
-// dropPassed imitates a switch that lets a node send only from its own addresses. It runs on the old holder, because
-// the conntrack of the new holder would forget a connection whose first packet that node drops itself.
+// dropPassed runs on the old holder, and imitates a switch that lets a node send only from its own addresses.
 const dropPassed = `nft 'table inet guard { chain pre { type filter hook prerouting priority -500; ip ttl 23 drop; ip6 hoplimit 23 drop; }; }'`
 
 func TestClientsGetAResetIfPassedPacketsAreLost(t *testing.T) {
@@ -112,6 +111,20 @@ func TestClientsGetAResetIfPassedPacketsAreLost(t *testing.T) {
 		n.moveAllTo("n2")
 		// Until the new holder gives up, the old holder still delivers the server's messages.
 		n.awaitHandoverEnded("connections from before the move from node n1")
+	}))
+}
+
+// The conntrack of the new holder forgets a connection whose first packet that node drops itself.
+func TestClientsGetAResetIfTheNewHolderDropsPassedPackets(t *testing.T) {
+	n := oldHolderSite(t, isReset)
+	n.runOn("n2", strings.Replace(dropPassed, "prerouting priority -500", "output priority 0", 1), "nft delete table inet guard")
+	must(t, n.runWithIdleClients(outsideHosts, func() {
+		n.moveAllTo("n2")
+		// The old holder's second tickles tell the new holder about the clients.
+		must(t, scenario.Until(withTimeout(t.Context(), t), func() error {
+			_, err := n.Output(t.Context(), "n2", "sh", "-c", "nft list set inet fairlead orphans4 | grep elements")
+			return err
+		}))
 	}))
 }
 

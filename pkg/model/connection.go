@@ -18,6 +18,8 @@ type Connection struct {
 	DNAT bool
 	// Passed is true if this node passes the connection to an old holder of the VIP.
 	Passed bool
+	// Kept is true if a new holder of the VIP has passed a packet of the connection to this node.
+	Kept bool
 }
 
 // Frontend returns the port to which the client has connected.

@@ -23,10 +23,10 @@ import (
 func (s *Speaker) newHandoverTracker() *handover.Tracker {
 	config := handover.Config{
 		Kernel: s.config.Kernel.Handover, Notify: s.Notify, Ended: s.reportHandoverReset,
-		Prompt: func(string, []model.Connection) {}, Lost: func(...*model.VIP) {},
+		Prompt: func(string, []model.Connection) {}, Lost: func(...*model.VIP) {}, Remind: func(...*model.VIP) {},
 	}
 	if s.tickles != nil {
-		config.Prompt, config.Lost = s.tickles.tickler.Prompt, s.tickles.tickler.Lost
+		config.Prompt, config.Lost, config.Remind = s.tickles.tickler.Prompt, s.tickles.tickler.Lost, s.tickles.tickler.Remind
 	}
 	return handover.New(config)
 }

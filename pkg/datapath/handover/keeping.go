@@ -19,6 +19,9 @@ const (
 	// closeWithin is how long the old holder stays after the last open connection. IPVS no longer counts a connection
 	// after the backend's FIN, but the last data may still need a retransmission.
 	closeWithin = 5 * time.Second
+	// remindAfter is when, after the VIP has left, the old holder tickles the clients from which it has got no packet. By then
+	// the new holder has either proven their path, or resets them.
+	remindAfter = (maxMisses + 2) * tickEvery
 	// listWithin is how long the connections of an ended handover stay in the kernel, so that their clients can be listed.
 	listWithin = 2 * time.Second
 )
@@ -32,6 +35,7 @@ type keeping struct {
 	isOpen            bool
 	countedAt, openAt time.Time
 	unboundAt         time.Time
+	hasReminded       bool
 	doubt             doubt
 	successorFailed   bool
 	endedAt           time.Time
@@ -114,7 +118,7 @@ func (t *Tracker) checkKeeping(ctx context.Context) (changed bool) {
 			kept.openAt = now
 		}
 	}
-	var lost model.VIPs
+	var lost, reminded model.VIPs
 	for vip, kept := range t.keeping {
 		switch cause := kept.whyItEnds(now); {
 		case kept.Ending && now.Sub(kept.endedAt) >= listWithin, !kept.Ending && kept.isFinished(now):
@@ -124,8 +128,12 @@ func (t *Tracker) checkKeeping(ctx context.Context) (changed bool) {
 			klog.FromContext(ctx).Info("No longer serving the connections from before a planned move", "vip", vip, "cause", cause)
 			kept.Ending, kept.endedAt, changed = true, now, true
 			lost = append(lost, kept.planned)
+		case kept.mustRemind(now):
+			kept.hasReminded = true
+			reminded = append(reminded, kept.planned)
 		}
 	}
+	t.config.Remind(reminded...)
 	t.config.Lost(lost...)
 	return changed
 }
@@ -170,6 +178,10 @@ func (t *Tracker) hasOpenConnections(vip *model.VIP) bool {
 // isFinished reports whether all connections have ended. New ones may arrive as long as the VIP is bound.
 func (k *keeping) isFinished(now time.Time) bool {
 	return !k.unboundAt.IsZero() && !k.countedAt.Before(k.unboundAt) && !k.isOpen && now.Sub(k.openAt) >= closeWithin
+}
+
+func (k *keeping) mustRemind(now time.Time) bool {
+	return !k.hasReminded && !k.Ending && !k.unboundAt.IsZero() && now.Sub(k.unboundAt) >= remindAfter
 }
 
 // whyItEnds returns why the handover must end although connections may be open, or "".

@@ -39,12 +39,18 @@ type passing struct {
 	// isConfirmed is true once the old holder has reported open connections.
 	isConfirmed bool
 	doubt       doubt
+	// isListed is true while the old holder reports open connections. mustPrompt is set when that ends. The clients that
+	// this node still knows then need a tickle, because the old holder has lost their connections.
+	isListed, mustPrompt bool
 	// isPaused is true while the VIP is on its way back to the old holder, or is lost. The connections do not end then.
 	isPaused bool
+	// hasReturned is true once the old holder has had the VIP again. Later holders then pass its connections to it directly.
+	hasReturned bool
 	// cause is set when the handover must end. Ending follows once its clients are listed.
-	cause      Cause
-	endedAt    time.Time
-	resetCount int
+	cause       Cause
+	endedAt     time.Time
+	resetCount  int
+	hasPrompted bool
 	clients
 }
 
@@ -106,6 +112,7 @@ func (t *Tracker) updatePassing(view View, now time.Time) {
 		p.follow(view.Peer(p.To), view.LacksAPI, now)
 		isBypassed := !isBound && (kept == nil || kept.Via == p.To)
 		hasReturned := !isBound && p.node != "" && view.Holder(p.VIP) == p.node // perhaps by way of other nodes
+		p.hasReturned = p.hasReturned || hasReturned
 		p.isPaused = isBypassed || hasReturned || kept != nil && kept.Via == p.To
 		// A restarted speaker may not know yet that it holds the VIP.
 		isStarting := p.wasLoaded && now.Sub(p.startedAt) < reportWithin
@@ -119,6 +126,9 @@ func (p *passing) follow(old Peer, lacksAPI bool, now time.Time) {
 	_, isListed := old.Report.KeepsUntil(p.VIP)
 	isReported := old.Alive && (isListed || old.Report.Truncated)
 	p.isConfirmed = p.isConfirmed || isReported
+	if old.Alive {
+		p.isListed, p.mustPrompt = isReported, p.mustPrompt || p.isListed && !isReported
+	}
 	// A node's kernel needs no speaker to finish its connections, and the probes show whether it does.
 	p.doubt.update(now, isReported || lacksAPI || !old.Alive && p.hasProvenClient(), old.Alive)
 	if !p.isConfirmed && !old.OnLink && p.isRunning() { // it has lost its carrier, or its speaker is stopping
@@ -168,7 +178,7 @@ func (t *Tracker) checkPassing(ctx context.Context) (changed bool) {
 		t.resetClients(connections, now)
 	}
 	removed := t.removePassing(func(p *passing) bool {
-		return p.Ending && (now.Sub(p.endedAt) >= resetFor || p.resetCount+len(p.checks) == 0)
+		return p.Ending && (now.Sub(p.endedAt) >= resetFor || !p.hasPrompted && len(p.checks) == 0)
 	})
 	return t.startRounds(now) || removed || changed
 }
@@ -189,7 +199,7 @@ func (t *Tracker) findEnded(now time.Time) (found bool) {
 			case p.doubt.isTooLong(now):
 				p.cause = NotKept
 			}
-			found = found || !p.Ending && (!p.isRunning() || len(p.failed) > 0)
+			found = found || !p.Ending && (!p.isRunning() || len(p.failed) > 0 || p.mustPrompt)
 		}
 	}
 	return found
@@ -203,23 +213,33 @@ func (t *Tracker) resetClients(connections []model.Connection, now time.Time) {
 			if p.Ending {
 				continue
 			}
-			failed := model.SetOf(p.failed)
-			for _, c := range byVIP[vip] {
-				if failed[clientOf(c)] || !p.isRunning() && t.mayPass(p, clientOf(c)) {
-					t.duePrompts = append(t.duePrompts, c)
-					p.resetCount++
-				}
-			}
+			t.queuePrompts(p, byVIP[vip])
 			p.Refused, p.failed = model.Sorted(slices.Concat(p.Refused, p.failed), model.PassedClient.Compare), nil
 			if p.isRunning() {
 				continue
 			}
 			p.Ending, p.endedAt, p.Refused = true, now, nil
-			if p.resetCount > 0 && !p.isPaused {
+			if p.resetCount > 0 && !p.isPaused && !p.hasReturned {
 				t.config.Ended(Reset{VIP: vip, OldHolder: cmp.Or(p.node, p.To.String()), Cause: p.cause, Connections: p.resetCount})
 			}
 		}
 	}
+}
+
+// queuePrompts queues the tickles for the connections that this node or the old holder is about to reset.
+func (t *Tracker) queuePrompts(p *passing, connections []model.Connection) {
+	failed := model.SetOf(p.failed)
+	for _, c := range connections {
+		isReset := failed[clientOf(c)] || !p.isRunning() && t.mayPass(p, clientOf(c))
+		if isReset || p.mustPrompt && t.mayPass(p, clientOf(c)) {
+			t.duePrompts, p.hasPrompted = append(t.duePrompts, c), true
+		}
+		// After the VIP has moved on, the new holder may have a connection itself, so that it never arrives here.
+		if isReset && (c.Kept || t.keeping[p.VIP] == nil) {
+			p.resetCount++
+		}
+	}
+	p.mustPrompt = false
 }
 
 // mayPass reports whether the connections of a client may go to the old holder of p. Conntrack does not say to which of a

@@ -53,9 +53,10 @@ type Config struct {
 	Kernel Kernel
 	// Notify asks for a call of Update.
 	Notify func()
-	// Prompt tickles clients, and Lost tickles all remaining clients of VIPs that this node no longer keeps.
-	Prompt func(cause string, connections []model.Connection)
-	Lost   func(vips ...*model.VIP)
+	// Prompt tickles clients. Remind tickles the clients of kept VIPs whose packets have not come through the new holder,
+	// and Lost tickles all remaining clients of VIPs that this node no longer keeps.
+	Prompt       func(cause string, connections []model.Connection)
+	Remind, Lost func(vips ...*model.VIP)
 	// Ended is called when the end of a handover has reset connections.
 	Ended func(Reset)
 }

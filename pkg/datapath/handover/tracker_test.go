@@ -80,7 +80,7 @@ func runOnNode(t *testing.T, test func(*testing.T, *fakeNode)) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &fakeNode{}
 		n.Tracker = New(Config{
-			Kernel: n, Notify: func() {}, Prompt: func(string, []model.Connection) {}, Lost: func(...*model.VIP) {},
+			Kernel: n, Notify: func() {}, Prompt: func(string, []model.Connection) {}, Lost: func(...*model.VIP) {}, Remind: func(...*model.VIP) {},
 			Ended: func(reset Reset) { n.locked(func() { n.resets = append(n.resets, reset) }) },
 		})
 		ctx, cancel := context.WithCancel(t.Context())

@@ -61,6 +61,6 @@ func (f flow) isEstablished() bool {
 func (f flow) toConnection() model.Connection {
 	return model.Connection{
 		Client: f.src, To: f.dst, Backend: f.replySrc, SourceIP: f.replyDst.Addr(),
-		Replied: f.status&statusReplied != 0, DNAT: f.status&statusDNAT != 0, Passed: f.isPassed(),
+		Replied: f.status&statusReplied != 0, DNAT: f.status&statusDNAT != 0, Passed: f.isPassed(), Kept: f.mark&keptMark != 0,
 	}
 }
