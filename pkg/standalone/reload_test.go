@@ -104,7 +104,7 @@ vips:
 		"a typo in hosts":        {[]string{"10.0.0.0/8", "10.1.0.0/16", "[192.0.2.1]", "[192.0.2.11]"}, "[10.1.0.0/16] [] [fd00::/8]"},
 		"no list":                {[]string{"udp,", "udp, sourceRanges: 10.1.0.0/16,"}, "[10.0.0.0/8] [10.1.0.0/16] [fd00::/8]"},
 		"a misspelt field":       {[]string{"sourceRanges", "sourceRange"}, before},
-		"an ambiguous frontend":  {[]string{"protocol: udp,", "protocl: udp, sourceRanges: [0.0.0.0/0],"}, before},
+		"an ambiguous frontend":  {[]string{"protocol: udp,", "transport: udp, sourceRanges: [0.0.0.0/0],"}, before},
 		"a VIP without its dash": {[]string{"- address: 2001", "  address: 2001", "10.0.0.0/8", "0.0.0.0/0"}, before},
 	} {
 		t.Run(name, func(t *testing.T) {
