@@ -138,6 +138,20 @@ func (t *Tracker) checkKeeping(ctx context.Context) (changed bool) {
 	return changed
 }
 
+// Interrupted tickles the clients of all kept VIPs, after this node has lacked its nftables table for a moment. It may then
+// have answered the backends with resets, of which their clients know nothing.
+func (t *Tracker) Interrupted() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	var vips model.VIPs
+	for _, kept := range t.keeping {
+		if kept.planned != nil && !kept.isBound {
+			vips = append(vips, kept.planned)
+		}
+	}
+	t.config.Lost(vips...)
+}
+
 func (t *Tracker) dueForCount(now time.Time) map[*keeping]*model.VIP {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -54,7 +54,7 @@ type Config struct {
 	// Notify asks for a call of Update.
 	Notify func()
 	// Prompt tickles clients. Remind tickles the clients of kept VIPs whose packets have not come through the new holder,
-	// and Lost tickles all remaining clients of VIPs that this node no longer keeps.
+	// and Lost tickles all clients of VIPs whose connections may have broken on this node.
 	Prompt       func(cause string, connections []model.Connection)
 	Remind, Lost func(vips ...*model.VIP)
 	// Ended is called when the end of a handover has reset connections.
