@@ -48,14 +48,14 @@ func (d DropChain) acceptAdvice(destination string, is6 bool, otherFamily string
 			"firewall-cmd --reload", family, destination, otherFamily)
 	}
 	return fmt.Sprintf(what+"nft insert rule %s %s %s %s daddr %s accept, and add the same rule to the firewall's permanent "+
-		"configuration (with ufw, run ufw allow to %[5]s)", d.Family, d.Table, d.Chain, headerIfIPv6[is6], destination)
+		"configuration (with ufw, run ufw allow to %[5]s)", d.Family, d.Table, d.Chain, ipHeader(is6), destination)
 }
 
 // AcceptAnswers returns the remedy for a chain of the forward hook that drops answers of backends. If pod is valid,
 // the remedy also covers the other direction, because connections to a pod on another node are forwarded there.
 func (d DropChain) AcceptAnswers(pod netip.Addr) string {
 	command := fmt.Sprintf("nft insert rule %s %s %s ct state established,related accept", d.Family, d.Table, d.Chain)
-	toPods := fmt.Sprintf("nft add rule %s %s %s %s daddr POD_CIDR accept", d.Family, d.Table, d.Chain, headerIfIPv6[pod.Is6()])
+	toPods := fmt.Sprintf("nft add rule %s %s %s %s daddr POD_CIDR accept", d.Family, d.Table, d.Chain, ipHeader(pod.Is6()))
 	program := iptablesPrograms[d.Family]
 	if program != "" && d.Chain == "FORWARD" {
 		command = program + " -I FORWARD -m conntrack --ctstate ESTABLISHED,RELATED -j ACCEPT"
@@ -70,8 +70,13 @@ func (d DropChain) AcceptAnswers(pod netip.Addr) string {
 		"configuration"
 }
 
-// headerIfIPv6 has the names of the IP headers in nft.
-var headerIfIPv6 = map[bool]string{false: "ip", true: "ip6"}
+// ipHeader returns the name of an IP header in nft.
+func ipHeader(is6 bool) string {
+	if is6 {
+		return "ip6"
+	}
+	return "ip"
+}
 
 // iptablesPrograms has the program that manages the tables of each family.
 var iptablesPrograms = map[string]string{"ip": "iptables", "ip6": "ip6tables"}
