@@ -40,8 +40,9 @@ func TestKernelOnlyAPreparedServerAcceptsTheSYN(t *testing.T) {
 			}
 			expect(80, model.SYNUnanswered)
 			server.Do(func() error {
-				// The test kernel has the modules, and the machine may have neither modprobe nor udevadm.
-				return exec.CommandContext(t.Context(), "sh", "-ec", "modprobe() { :; }; udevadm() { :; }; "+reason.RealServerSetup(vip, test.tunnel)).Run()
+				// The lab's kernel has the modules built in, and the machine may have neither modprobe nor udevadm.
+				const optional = `modprobe() { command modprobe "$@" || :; }; udevadm() { :; }; `
+				return exec.CommandContext(t.Context(), "sh", "-ec", optional+reason.RealServerSetup(vip, test.tunnel)).Run()
 			})
 			expect(80, model.SYNAccepted)
 			expect(81, model.SYNRefused)

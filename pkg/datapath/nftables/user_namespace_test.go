@@ -31,8 +31,10 @@ func TestKernelTableWorksInAUserNamespace(t *testing.T) {
 		t.Error("the first Sync must write, and the second must not")
 	}
 	// In a user namespace nft cannot enlarge its socket buffer, which limits the size of a file that it loads.
-	// Handovers need IPVS, so their rules are never saved there.
-	mustSync(t, table, withGatewaysAndRanges(allForwardings()))
+	// Handovers and the guard of forwarding need IPVS, so their rules are never saved there.
+	saved := withGatewaysAndRanges(allForwardings())
+	saved.ForwardGuards = nil
+	mustSync(t, table, saved)
 	saveAndLoad(t, "nft")
 }
 
