@@ -231,7 +231,7 @@ func (n *node) routeReply(s segment, isReset, isKept bool) *node {
 		n = next
 		written := n.kernel.table.State().Handovers
 		entry, found := n.kernel.connections.find(s.client, s.to)
-		hasFormer := slices.ContainsFunc(written.Passing, func(p model.Passing) bool { return p.VIP == s.vip() && len(p.Ports) > 0 })
+		hasFormer := slices.ContainsFunc(written.Passing, func(p model.Passing) bool { return p.VIP == s.vip() && p.IsLast })
 		if n.isLocal(s.vip()) && (!entry.Passed || !hasFormer) { // the kernel drops a packet from its own address
 			if _, isPassedPort := passTo(written, s.frontend()); isPassedPort && !found && !isReset {
 				n.kernel.handovers.orphans[model.Connection{Client: s.client, To: s.to}] = time.Now().Add(orphanTimeout)

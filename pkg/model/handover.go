@@ -39,9 +39,9 @@ type Passing struct {
 	Until   time.Time
 	// Ending is true once the node resets these connections instead.
 	Ending bool
-	// Ports are the ports whose unknown connections go to this old holder. If a VIP has several old holders, only the
-	// last one has ports.
-	Ports []PortRange
+	// IsLast is true for the last of a VIP's old holders. Only that one has Ports, whose unknown connections go to it.
+	IsLast bool
+	Ports  []PortRange
 	// Refused are the clients for which the path does not work, and which get a reset.
 	Refused []PassedClient
 }

@@ -30,7 +30,9 @@ const (
 type keeping struct {
 	model.Keeping
 	planned *model.VIP
-	isBound bool
+	// frontends are the IPVS services that have the connections. They stay the same if a port changes its forwarding mode.
+	frontends []model.Frontend
+	isBound   bool
 	// isOpen is true if the last count, at countedAt, has found open connections. openAt is when a count last did.
 	isOpen            bool
 	countedAt, openAt time.Time
@@ -61,6 +63,9 @@ func (t *Tracker) updateKeeping(view View, now time.Time) {
 		if hasReturned := kept.isBound && !view.Leaving[vip]; hasReturned || kept.planned == nil {
 			delete(t.keeping, vip)
 			continue
+		}
+		if kept.frontends == nil {
+			kept.frontends = frontendsOf(kept.planned)
 		}
 		if !kept.isBound && kept.unboundAt.IsZero() {
 			kept.unboundAt = now
@@ -105,8 +110,8 @@ func (s slots) of(successor netip.Addr) (slot int, found bool) {
 func (t *Tracker) checkKeeping(ctx context.Context) (changed bool) {
 	now := time.Now()
 	open := map[*keeping]bool{}
-	for kept, planned := range t.dueForCount(now) {
-		open[kept] = t.hasOpenConnections(planned)
+	for kept, frontends := range t.dueForCount(now) {
+		open[kept] = t.hasOpenConnections(frontends)
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -152,30 +157,37 @@ func (t *Tracker) Interrupted() {
 	t.config.Lost(vips...)
 }
 
-func (t *Tracker) dueForCount(now time.Time) map[*keeping]*model.VIP {
+func (t *Tracker) dueForCount(now time.Time) map[*keeping][]model.Frontend {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	due := map[*keeping]*model.VIP{}
+	due := map[*keeping][]model.Frontend{}
 	// A VIP that was never counted goes first, because the new holder waits for the report.
 	for _, isNew := range []bool{true, false} {
 		for _, kept := range t.keeping {
 			isDue := now.Sub(kept.countedAt) >= countEvery || kept.countedAt.Before(kept.unboundAt)
 			if kept.planned != nil && kept.countedAt.IsZero() == isNew && isDue && len(due) < countsPerTick {
-				due[kept] = kept.planned
+				due[kept] = kept.frontends
 			}
 		}
 	}
 	return due
 }
 
-// hasOpenConnections reports whether IPVS has open connections to the ports of a VIP that an old holder finishes. The
-// result is true if they cannot be counted.
-func (t *Tracker) hasOpenConnections(vip *model.VIP) bool {
+// frontendsOf returns the IPVS services of the ports whose connections an old holder finishes.
+func frontendsOf(vip *model.VIP) (frontends []model.Frontend) {
 	for _, ports := range vip.HandoverPorts() {
 		frontend := ports.Frontend
 		if marked, isRange := vip.MarkedService(ports.Leader, model.Mark.IsRange); isRange {
 			frontend = marked.Frontend
 		}
+		frontends = append(frontends, frontend)
+	}
+	return frontends
+}
+
+// hasOpenConnections reports whether some IPVS services have open connections. The result is true if they cannot be counted.
+func (t *Tracker) hasOpenConnections(frontends []model.Frontend) bool {
+	for _, frontend := range frontends {
 		counts, err := t.config.Kernel.OpenConnections(frontend)
 		if err != nil {
 			return true

@@ -181,7 +181,8 @@ func (t *Tracker) state() (state model.Handovers) {
 	for vip, all := range t.passing {
 		for _, p := range all {
 			item := p.Passing
-			if p != t.lastPassing(vip) {
+			item.IsLast = p == t.lastPassing(vip)
+			if !item.IsLast {
 				item.Ports = nil
 			}
 			state.Passing = append(state.Passing, item)

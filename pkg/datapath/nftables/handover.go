@@ -58,7 +58,7 @@ func appendPassing(elements []setElement, p model.Passing, hasRanges bool) []set
 	if !p.Ending {
 		elements = append(elements, setElement{setName: byFamily(p.VIP, passing4, passing6), addr: p.VIP, backend: p.To, expires: p.Until.Add(handoverMargin)})
 	}
-	if len(p.Ports) > 0 {
+	if p.IsLast {
 		elements = append(elements, setElement{setName: byFamily(p.VIP, formers4, formers6), addr: p.VIP, value: p.To.String()})
 	}
 	for _, ports := range p.Ports {

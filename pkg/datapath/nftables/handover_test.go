@@ -20,7 +20,7 @@ func withHandovers(s model.NodeState) model.NodeState {
 		ports := model.PortRange{Frontend: model.Frontend{Addr: vip, Port: 8000, Proto: model.TCP}, Last: 8099}
 		s.Handovers.Predecessors = append(s.Handovers.Predecessors, model.Predecessor{Addr: old})
 		s.Handovers.Passing = append(s.Handovers.Passing, model.Passing{
-			VIP: vip, To: old, Until: until, Ports: []model.PortRange{ports},
+			VIP: vip, To: old, Until: until, IsLast: true, Ports: []model.PortRange{ports},
 			Refused: []model.PassedClient{{Addr: s.Pods[i], To: netip.AddrPortFrom(vip, 8001)}},
 		})
 		s.Handovers.Keeping = append(s.Handovers.Keeping, model.Keeping{VIP: vip, Via: next, Until: until, Slot: 3 + i})
@@ -37,7 +37,7 @@ func TestKernelANewSpeakerReadsTheHandovers(t *testing.T) {
 	got, err := table.Handovers()
 	options := []cmp.Option{
 		cmpopts.EquateComparable(netip.Addr{}), cmpopts.EquateApproxTime(time.Minute),
-		cmpopts.IgnoreFields(model.Passing{}, "Ports", "Refused"), cmpopts.IgnoreFields(model.Handovers{}, "Predecessors"),
+		cmpopts.IgnoreFields(model.Passing{}, "IsLast", "Ports", "Refused"), cmpopts.IgnoreFields(model.Handovers{}, "Predecessors"),
 	}
 	if diff := cmp.Diff(state.Handovers, got, options...); diff != "" || err != nil {
 		t.Errorf("error %v, handovers (-want +got):\n%s", err, diff)
