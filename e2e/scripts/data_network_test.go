@@ -19,6 +19,14 @@ func isIn(networks []netip.Prefix, addr netip.Addr) bool {
 	return slices.ContainsFunc(networks, func(network netip.Prefix) bool { return network.Contains(addr) })
 }
 
+// dataAddresses returns the addresses of the node's second interface.
+func (n *node) dataAddresses() []netip.Addr {
+	if !n.twoNetworks {
+		return nil
+	}
+	return []netip.Addr{netip.MustParseAddr(fmt.Sprint("203.0.113.", n.number)), netip.MustParseAddr(fmt.Sprint("2001:db8:d::", n.number))}
+}
+
 // linkOf returns the interface by which nodes reach an address.
 func (w *world) linkOf(addr netip.Addr) string {
 	if w.twoNetworks && !isIn(lanNetworks, addr) {

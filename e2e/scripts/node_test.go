@@ -162,7 +162,7 @@ func newKernel(n *node) *kernel {
 // syncWithNode gives the kernel the interfaces and the faults of its node.
 func (k *kernel) syncWithNode(n *node) {
 	// As flannel does, the network plugin gives the node the first address of each podCIDR.
-	k.addresses.SetOwn(slices.Concat(n.addresses, n.unlistedAddresses, model.Map(n.podNetworks, netip.Prefix.Addr))...)
+	k.addresses.SetOwn(slices.Concat(n.addresses, n.dataAddresses(), n.unlistedAddresses, model.Map(n.podNetworks, netip.Prefix.Addr))...)
 	k.addresses.SetInterfaces(n.links()...)
 	k.ipvs.RemoveSchedulers(n.missingModules...)
 	k.table.SetHostPorts(n.hostPorts...)
@@ -296,6 +296,7 @@ func (p *process) probe(ctx context.Context, target model.Target) error {
 		p.countCost("checks of " + target.Addr.String())
 		backend := target.Addr.Addr()
 		silent = p.silentBackends[backend] || p.node.checkConnects(backend) != nil || p.node.isBlockedByPolicy(backend)
+		silent = silent || p.isDeadNodePort != nil && p.isDeadNodePort(target.Addr)
 	})
 	if !silent {
 		return nil

@@ -85,7 +85,7 @@ func (p *process) exchange(to netip.Addr, ways []string, answered func()) {
 func (w *world) hostOf(addr netip.Addr) *node {
 	for _, n := range w.nodes {
 		inPods := func(network netip.Prefix) bool { return network.Contains(addr) }
-		if slices.Contains(n.addresses, addr) || slices.ContainsFunc(n.podNetworks, inPods) {
+		if slices.Contains(n.addresses, addr) || slices.ContainsFunc(n.podNetworks, inPods) || slices.Contains(n.dataAddresses(), addr) {
 			return n
 		}
 	}

@@ -222,6 +222,27 @@ func (j *packetTrace) deliverToServer(from *node, addr netip.Addr, port uint16, 
 	return nil
 }
 
+// reachesNoPod reports whether an address is a NodePort whose Service has ready pods, of which the node reaches none.
+func (s *stage) reachesNoPod(nodePort netip.AddrPort) bool {
+	host, hasPod := s.hostOf(nodePort.Addr()), false
+	if host == nil || nodePort.Port() < firstNodePort {
+		return false
+	}
+	for _, service := range s.Services() {
+		hasPort := slices.ContainsFunc(service.Spec.Ports, func(p corev1.ServicePort) bool { return p.NodePort == int32(nodePort.Port()) })
+		for _, p := range s.pods {
+			if !hasPort || p.Service != service.Name || p.Unready {
+				continue
+			}
+			if host.checkConnects(p.address(nodePort.Addr().Is4())) == nil {
+				return false
+			}
+			hasPod = true
+		}
+	}
+	return hasPod
+}
+
 // viaKubeProxy is kube-proxy. It prefers ready pods to those that terminate.
 func (j *packetTrace) viaKubeProxy(n *node, atVIP bool) error {
 	services := j.Services()

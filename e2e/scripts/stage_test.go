@@ -42,6 +42,7 @@ func newStage(ctx context.Context, site stories.Site, flags ...string) *stage {
 		serviceCache: map[*object]*corev1.Service{}, fakeKubernetes: newFakeKubernetes(),
 	}
 	s.twoNetworks, s.candidates = site.Networks == 2, site.Candidates
+	s.isDeadNodePort = s.reachesNoPod
 	s.lanSwitch.behaviors = []string{site.Switch}
 	s.flags = append([]string{fmt.Sprint("--no-conflict-detection=", site.Switch == "proxy-arp")}, flags...)
 	mustSucceed(s.setSecondLeaf(site.SecondLeaf()))

@@ -49,12 +49,13 @@ type world struct {
 	loss                float64       // the share of lost packets on the LAN
 	jitter              time.Duration // the longest delay of a packet
 	random              *rand.Rand
-	foreignAddresses    map[netip.Addr]bool // addresses of another host on the LAN
-	silentBackends      map[netip.Addr]bool // backends that do not answer
-	firewalledAddresses map[netip.Addr]bool // all firewalls have a rule against them, which stops no packet
-	podsWithPolicy      map[netip.Addr]bool // pods that answer no checks of other nodes
-	dropsPassed         []string            // the nodes whose own firewall drops the packets that they pass on
-	filteredClients     map[netip.Addr]bool // the switch drops their packets if a node sends them
+	foreignAddresses    map[netip.Addr]bool       // addresses of another host on the LAN
+	silentBackends      map[netip.Addr]bool       // backends that do not answer
+	firewalledAddresses map[netip.Addr]bool       // all firewalls have a rule against them, which stops no packet
+	podsWithPolicy      map[netip.Addr]bool       // pods that answer no checks of other nodes
+	dropsPassed         []string                  // the nodes whose own firewall drops the packets that they pass on
+	isDeadNodePort      func(netip.AddrPort) bool // set by a stage, which has kube-proxy
+	filteredClients     map[netip.Addr]bool       // the switch drops their packets if a node sends them
 	router              router
 	lanSwitch           networkSwitch
 	client              client

@@ -13,7 +13,9 @@ func (j *judge) checkConnection(s serviceView, t *frontendState, reply Reply) {
 			return (t.mayUse(node) || node == reply.Broken.Node) && j.losesConnections(s, node)
 		}
 		isOfNode := j.faults.Any("own") && j.isUsedByOtherHost(reply.At.Addr())
-		t.hadToMove = t.hadToMove || isOfNode || j.anyNode(loses)
+		// The reset for a connection through an old holder can come after that node has been removed.
+		wasRemoved := reply.Broken.Node != "" && !slices.Contains(j.members, reply.Broken.Node)
+		t.hadToMove = t.hadToMove || isOfNode || wasRemoved || j.anyNode(loses)
 	}
 	broken := reply.Broken
 	if broken.Backend == "" || j.isChanging(s.name) || !s.keepsConnections(broken.Backend) {
