@@ -138,6 +138,16 @@ func TestClientsGetAResetWhenTheOldHolderStopsAnswering(t *testing.T) {
 	}))
 }
 
+func TestClientsGetAResetIfThePortGetsARelay(t *testing.T) {
+	n := oldHolderSite(t, isReset)
+	must(t, n.runWithIdleClients(outsideHosts, func() {
+		n.moveAllTo("n2")
+		n.awaitOldHolder("n1")
+		patchService(t, n.Scenario, "finished", fmt.Sprintf(`{"metadata": {"annotations": {%q: "v2"}}}`, viprequest.AnnotationProxyProtocol))
+		n.awaitHandoverEnded("connections from before the move from node n1")
+	}))
+}
+
 func TestANodeWithStrictConntrackResetsMovedConnections(t *testing.T) {
 	n := oldHolderSite(t, isReset)
 	// A speaker reads the sysctl at each resync, and when an interface changes.
