@@ -174,6 +174,7 @@ func (t *Tracker) State() model.Handovers {
 func (t *Tracker) isIdle() bool { return len(t.passing)+len(t.keeping) == 0 }
 
 func (t *Tracker) state() (state model.Handovers) {
+	state.Keeping, state.Passing = slices.Grow(state.Keeping, len(t.keeping)), slices.Grow(state.Passing, len(t.passing))
 	for _, kept := range t.keeping {
 		state.Keeping = append(state.Keeping, kept.Keeping)
 	}

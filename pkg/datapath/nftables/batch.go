@@ -179,6 +179,9 @@ func (b *batch) addMessage(kind, flags uint16, body []byte) {
 	order := binary.NativeEndian
 	b.messageOffsets = append(b.messageOffsets, len(b.data))
 	sequence := len(b.messageOffsets) - 1
+	if size := unix.SizeofNlMsghdr + len(body); cap(b.data)-len(b.data) < size {
+		b.data = slices.Grow(b.data, len(b.data)+size) // append would copy a large batch for every few messages
+	}
 	b.data = order.AppendUint32(b.data, uint32(unix.SizeofNlMsghdr+len(body)))
 	b.data = order.AppendUint16(b.data, kind)
 	b.data = order.AppendUint16(b.data, flags)

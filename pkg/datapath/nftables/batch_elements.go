@@ -26,6 +26,7 @@ type rawElement struct {
 
 // addElements adds requests to add or delete elements. Elements of the same set must be adjacent.
 func (b *batch) addElements(kind uint16, elements []setElement) {
+	now := time.Now()
 	for len(elements) > 0 {
 		set := elements[0].setName
 		var entries []rawElement
@@ -43,7 +44,7 @@ func (b *batch) addElements(kind uint16, elements []setElement) {
 				entry.value = e.value
 			}
 			if kind != unix.NFT_MSG_DELSETELEM && !e.expires.IsZero() {
-				entry.timeout = max(time.Until(e.expires), time.Second)
+				entry.timeout = max(e.expires.Sub(now), time.Second)
 			}
 			entries = append(entries, entry)
 		}

@@ -124,6 +124,7 @@ func (c tableContent) diffFrom(have tableContent) (d tableDiff) {
 	d.addedRuleFiles = withoutNames(c.ruleFiles, have.ruleFiles)
 	d.removedRuleFiles = withoutNames(have.ruleFiles, c.ruleFiles)
 	d.keptRuleFiles = withoutNames(c.ruleFiles, d.addedRuleFiles)
+	d.addedElements = slices.Grow(d.addedElements, max(0, len(c.elements)-len(have.elements)))
 	for old, wanted := range model.Pairs(have.elements, c.elements, setElement.compare) {
 		if len(old) == len(wanted) {
 			continue

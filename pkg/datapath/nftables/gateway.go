@@ -1,7 +1,7 @@
 package nftables
 
 import (
-	"fmt"
+	"strconv"
 
 	"github.com/fairlead/fairlead/pkg/model"
 )
@@ -27,4 +27,4 @@ func appendGateways(elements []setElement, s model.Shared) []setElement {
 }
 
 // markValue returns a mark as the value of an element.
-func markValue(mark model.Mark) string { return fmt.Sprint(uint32(mark)) }
+func markValue(mark model.Mark) string { return strconv.FormatUint(uint64(mark), 10) }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io/fs"
 	"net/netip"
+	"slices"
 	"strconv"
 	"time"
 
@@ -34,6 +35,7 @@ const passedMark, keptMark = 0x1000, 0x2000
 const handoverMargin = 20 * time.Second
 
 func appendHandovers(elements []setElement, s model.Shared) []setElement {
+	elements = slices.Grow(elements, 2*len(s.Handovers.Predecessors)+3*len(s.Handovers.Passing)+3*len(s.Handovers.Keeping))
 	for _, p := range s.Handovers.Predecessors {
 		elements = append(elements, addressElement(p.Addr, predecessors4, predecessors6), setElement{setName: usedMarks, addr: markKey(p.Mark())})
 	}

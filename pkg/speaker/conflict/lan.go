@@ -205,9 +205,8 @@ func (c *LANDetector) dropUnwanted(wanted []model.Binding) {
 // heldRecently reports whether this node, or the given node from the VIP's status, held the address within
 // recentlyHeldWindow. If not, the address needs a probe, because another host may have taken it during a long outage of
 // the cluster. The caller holds the lock.
-func (c *LANDetector) heldRecently(addr netip.Addr, node string) bool {
-	return time.Since(c.releasedAt[addr]) < recentlyHeldWindow ||
-		time.Since(c.lastHeartbeatAt[node]) < recentlyHeldWindow
+func (c *LANDetector) heldRecently(addr netip.Addr, node string, now time.Time) bool {
+	return now.Sub(c.releasedAt[addr]) < recentlyHeldWindow || now.Sub(c.lastHeartbeatAt[node]) < recentlyHeldWindow
 }
 
 // newAddresses returns the initial state of each binding that is not tracked yet. An address needs no probe if it is
@@ -239,12 +238,13 @@ func (c *LANDetector) newAddresses(
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	now := time.Now()
 	for _, vip := range vips {
 		addr, err := netip.ParseAddr(vip.Spec.Address)
 		if state := added[addr]; err == nil && state != nil {
 			state.vip = vip
 			isProbed := c.electorProbes || c.provisionalVIPs[vip.Name]
-			state.mayBind = state.mayBind || isProbed || c.heldRecently(addr, vip.Status.Node)
+			state.mayBind = state.mayBind || isProbed || c.heldRecently(addr, vip.Status.Node, now)
 		}
 	}
 	return added, nil

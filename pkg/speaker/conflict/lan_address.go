@@ -52,13 +52,13 @@ func (state *lanAddress) isLinkProbe(claim model.AddressClaim) bool {
 	if state.probeSeriesByMAC == nil {
 		state.probeSeriesByMAC = map[string]probeSeries{}
 	}
-	series := state.probeSeriesByMAC[claim.MAC]
-	if !claim.Probing || time.Since(series.last) >= maxProbeSeriesGap {
-		series.first = time.Now()
+	series, now := state.probeSeriesByMAC[claim.MAC], time.Now()
+	if !claim.Probing || now.Sub(series.last) >= maxProbeSeriesGap {
+		series.first = now
 	}
-	series.last = time.Now()
+	series.last = now
 	state.probeSeriesByMAC[claim.MAC] = series
-	return time.Since(series.first) >= linkProbeSeriesAfter
+	return now.Sub(series.first) >= linkProbeSeriesAfter
 }
 
 // reannounceNewVIPsOnLink is called when a standby's probe for one VIP arrives. It repeats, once, the gratuitous ARP

@@ -17,7 +17,7 @@ const earlyProbeTTL = time.Second
 func (c *LANDetector) ProbeEarly(vip *v1alpha1.VIP, b model.Binding) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.addresses[b.Addr] != nil || c.heldRecently(b.Addr, vip.Status.Node) {
+	if c.addresses[b.Addr] != nil || c.heldRecently(b.Addr, vip.Status.Node, time.Now()) {
 		return
 	}
 	now := time.Now()
