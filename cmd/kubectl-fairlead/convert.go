@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -110,10 +111,6 @@ func runConvert(cmd *cobra.Command, conn *connection, files []string) error {
 		return fmt.Errorf("found nothing to convert in %s. For the supported resources, run: kubectl fairlead convert "+
 			"--help", strings.Join(names, ", "))
 	}
-	if slices.ContainsFunc(result.Pools, func(p v1alpha1.VIPPool) bool { return p.Spec.InternalTraffic == v1alpha1.InternalServiceProxy }) {
-		fmt.Fprintln(cmd.ErrOrStderr(), "The pools have spec.internalTraffic: ServiceProxy, so that kube-proxy keeps handling "+
-			"connections from pods and nodes to the VIPs, as with your old load balancer. Remove the field if Fairlead should handle them")
-	}
 	if err := fitToCluster(cmd, conn, &result); err != nil {
 		fmt.Fprintln(cmd.ErrOrStderr(), "The pools were not checked against the cluster:", printable.Line(err.Error()))
 	}
@@ -121,6 +118,10 @@ func runConvert(cmd *cobra.Command, conn *connection, files []string) error {
 	if err != nil {
 		return err
 	}
+	// A comment, because the notes are for settings that need the user's attention.
+	const internalTraffic = "\n  internalTraffic: ServiceProxy\n"
+	text = bytes.ReplaceAll(text, []byte(internalTraffic),
+		[]byte("\n  # kube-proxy keeps handling connections from pods and nodes to the VIPs. Remove the next line if Fairlead should handle them."+internalTraffic))
 	if _, err := cmd.OutOrStdout().Write(text); err != nil {
 		return fmt.Errorf("write the result: %w", err)
 	}
