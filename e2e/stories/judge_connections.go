@@ -46,11 +46,22 @@ func (j *judge) checkHang(t *frontendState, reply Reply) {
 
 // checkIdleClient wants a reset for an idle client whose connection through an old holder has ended.
 func (j *judge) checkIdleClient(s serviceView, t *frontendState, reply Reply) {
-	if !reply.IdleClientHangs || reply.Failure != "" || len(j.faults) > 0 || j.isChanging(s.name) {
+	if !reply.IdleClientHangs || reply.Failure != "" || len(j.faults) > 0 || j.isChanging(s.name) || j.twoNodesLostPower() {
 		t.idleClientOKAt = j.now
 	} else if j.now > t.idleClientOKAt+resetTime+j.slack {
 		j.reportViolation("connections", "an idle client of %v has got no reset after its connection through an old holder ended", reply.Frontend)
 	}
+}
+
+// twoNodesLostPower reports whether both holders may have rebooted. The manual says that such a node knows no clients.
+func (j *judge) twoNodesLostPower() bool {
+	powerCuts := 0
+	for f := range j.beganAt {
+		if f.Kind == "poweroff" {
+			powerCuts++
+		}
+	}
+	return powerCuts > 1
 }
 
 // keepsConnections reports whether a pod, a node or the server has run all the time, and no setting ends its connections.
