@@ -80,8 +80,7 @@ func TestTheOldHolderFinishesConnections(t *testing.T) {
 		n.moveAllTo("n1")
 		n.awaitNoHandover()
 		defer n.publish[0]() // the server notices that the clients have gone
-		var errFlush error
-		err := n.runWithIdleClients(outsideHosts, func() {
+		return n.runWithIdleClients(outsideHosts, func() {
 			for _, addr := range n.addresses() {
 				must(t, n.MoveTo(ctx, addr, "n2"))
 				_, err := n.Holder(ctx, addr, "n1")
@@ -95,9 +94,9 @@ func TestTheOldHolderFinishesConnections(t *testing.T) {
 				must(t, scenario.Until(ctx, func() error { return n.CheckHeartbeat(ctx, node) }))
 			}
 			// The new holder must learn the connections again from the replies.
-			_, errFlush = n.Output(ctx, "n3", "sh", "-ec", "for f in ipv4 ipv6; do conntrack -D -f $f --mark 0x1000/0x1000; done")
+			_, err := n.Output(ctx, "n3", "sh", "-ec", "for f in ipv4 ipv6; do conntrack -D -f $f --mark 0x1000/0x1000; done")
+			must(t, err)
 		})
-		return errors.Join(err, errFlush)
 	})
 	n.awaitNoHandover()
 }
