@@ -108,7 +108,8 @@ func (r *Reloader) reload(ctx context.Context) error {
 	}
 	r.seen, r.refused = textOrError(raw, err), nil
 	if err == nil {
-		if err = r.accept(ctx, raw); err != nil {
+		err = r.accept(ctx, raw)
+		if err != nil {
 			err = errors.Join(err, r.applySourceRanges(ctx, raw))
 		}
 	}

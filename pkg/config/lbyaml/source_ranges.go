@@ -84,7 +84,8 @@ func requestedSourceRanges(data []byte) map[frontendKey][]string {
 
 // uniqueFieldsOf returns the fields of a mapping. The result is nil for another node, or if a key is repeated.
 func uniqueFieldsOf(node *goyaml.Node) map[string]*goyaml.Node {
-	if node = yamlfile.Resolve(node); node.Kind != goyaml.MappingNode {
+	node = yamlfile.Resolve(node)
+	if node.Kind != goyaml.MappingNode {
 		return nil
 	}
 	fields, isValid := map[string]*goyaml.Node{}, true
@@ -102,7 +103,8 @@ func entriesOf(node *goyaml.Node) []*goyaml.Node {
 	if node == nil || yamlfile.IsNull(node) {
 		return nil
 	}
-	if node = yamlfile.Resolve(node); node.Kind == goyaml.SequenceNode {
+	node = yamlfile.Resolve(node)
+	if node.Kind == goyaml.SequenceNode {
 		return node.Content
 	}
 	return []*goyaml.Node{node}
