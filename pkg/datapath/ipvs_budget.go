@@ -195,7 +195,7 @@ func (s *applyStep) applyVIPChanges(vip vipChanges, until time.Time) map[model.F
 	unfinished := map[model.Frontend][]model.VirtualService{}
 	var tried []ipvs.Change
 	var failures []error
-	for _, change := range vip.changes {
+	for _, change := range markedFirst(vip.changes) {
 		if s.isPastDeadline(until) {
 			unfinished[change.frontend] = change.have
 			continue
@@ -220,6 +220,13 @@ func (s *applyStep) applyVIPChanges(vip vipChanges, until time.Time) map[model.F
 		s.recordIPVSRejection(vip.addr, tried, err)
 	}
 	return unfinished
+}
+
+// markedFirst puts the changes of virtual services with a firewall mark before the others. While such a service is missing,
+// IPVS gives its packets to the service with the VIP's address, which would hide the client's IP.
+func markedFirst(changes []serviceChange) []serviceChange {
+	slices.SortStableFunc(changes, func(a, b serviceChange) int { return cmp.Compare(min(b.frontend.Mark, 1), min(a.frontend.Mark, 1)) })
+	return changes
 }
 
 // isPastDeadline reports whether the deadline until is set and has passed. Once it has passed, isPastDeadline no longer reads the
