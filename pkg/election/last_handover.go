@@ -9,10 +9,7 @@ const recentHandover = 10 * time.Second
 // if the VIP has failed over, or has not moved since this speaker started.
 func (s *State) LastHandover(now Instant, vip string) (from, to string) {
 	lease := s.view.Leases[vip]
-	from, to = lease.Author.Node, lease.Holder.Node
-	if replaced := s.newHoldersByOldHolder.replacedHoldersOfVIP(vip, lease); len(replaced) > 0 {
-		from = replaced[len(replaced)-1].Node
-	}
+	from, to = s.giverOf(vip, lease), lease.Holder.Node
 	// A speaker that hands many VIPs over in one write goes on with a new epoch, and a speaker that was marked as failed has none.
 	isPlanned := s.view.Peers[from].Epoch != ""
 	if from == s.view.Self.Node {
@@ -23,6 +20,23 @@ func (s *State) LastHandover(now Instant, vip string) (from, to string) {
 		return "", ""
 	}
 	return from, to
+}
+
+// giverOf returns the node from which the holder of a VIP has got it. That is the holder itself if it has taken the VIP.
+func (s *State) giverOf(vip string, lease HolderLease) string {
+	if replaced := s.newHoldersByOldHolder.replacedHoldersOfVIP(vip, lease); len(replaced) > 0 {
+		return replaced[len(replaced)-1].Node
+	}
+	return lease.GivenBy
+}
+
+// giverAfterUpdate returns HolderLease.GivenBy for a new version of a Lease. If a VIP returns to a node that is still
+// handing it over, that node writes the Lease again at once. Its regular update comes only after leaseSyncDelay.
+func (s *State) giverAfterUpdate(now Instant, vip string, last, seen HolderLease) string {
+	if seen.Holder == last.Holder && now < last.SeenAt.Add(leaseSyncDelay) {
+		return s.giverOf(vip, last)
+	}
+	return seen.Author.Node
 }
 
 // signalNewHolderOfOwnVIP notifies the speaker when a VIP of this node gets another holder, because LastHandover changes then.

@@ -19,12 +19,12 @@ func TestOnlyARecentPlannedMoveIsAHandover(t *testing.T) {
 
 		"the old holder has not handed the VIP over": {func(s *State, _ *HolderLease) { s.view.Self = a }, false},
 		"the old holder has failed":                  {func(s *State, _ *HolderLease) { s.view.Peers["a"] = Peer{Identity: Identity{Node: "a"}} }, false},
-		"the new holder has taken the VIP":           {func(_ *State, l *HolderLease) { l.Author = b }, false},
+		"the new holder has taken the VIP":           {func(_ *State, l *HolderLease) { l.GivenBy = "b" }, false},
 		"no node has the VIP":                        {func(_ *State, l *HolderLease) { l.Holder = Identity{} }, false},
 		"long ago":                                   {func(_ *State, l *HolderLease) { l.SeenAt = 80 * second }, false},
 		"before the speaker's start":                 {func(s *State, l *HolderLease) { s.firstDecisionAt = l.SeenAt }, false},
 	} {
-		s, lease := &State{}, HolderLease{Holder: b, StoredHolder: b, Author: a, SeenAt: 99 * second}
+		s, lease := &State{}, HolderLease{Holder: b, StoredHolder: b, Author: a, GivenBy: "a", SeenAt: 99 * second}
 		s.view.Self, s.view.Peers = b, map[string]Peer{"a": {Identity: a}, "b": {Identity: b}}
 		test.change(s, &lease)
 		s.view.Leases = map[string]HolderLease{"vip": lease}
