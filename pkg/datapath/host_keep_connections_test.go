@@ -11,7 +11,7 @@ import (
 
 func TestKernelABackendMaySendFirstAfterIPVSWasEmptied(t *testing.T) {
 	n, state := withPod(t, model.FromNode)
-	connections := n.connectToPod(state)
+	connections := n.connectToPod(n.client, state)
 	netnstest.Eventually(t, "IPVS keeps connections", patience, func() bool {
 		var value []byte
 		n.node.Check()
