@@ -62,3 +62,18 @@ func TestAMoveCountsAsTickledOnlyIfTheClientsCouldBeReached(t *testing.T) {
 		})
 	}
 }
+
+func TestMasqueradedClientsOfATransparentPortAreTickledAfterTheFlush(t *testing.T) {
+	transparent := vipWith(pod)
+	transparent.VirtualServices = append(transparent.VirtualServices, model.VirtualService{Frontend: frontend.Outside()})
+	for vip, want := range map[*model.VIP]int{transparent: rounds, vipWith(pod): 0} {
+		runOnHolder(t, []model.Connection{masqueraded(outsider)}, func(t *testing.T, n *node) {
+			n.set(func() { n.vip, n.servedElsewhere = nil, true })
+			n.Released(vip)
+			n.advance(time.Minute)
+			if sent := n.sent[outsider]; len(sent) != want || want > 0 && sent[0] < afterFlush {
+				t.Errorf("the client got tickles at %v, want %d after %v", sent, want, afterFlush)
+			}
+		})
+	}
+}

@@ -52,17 +52,24 @@ func (t *Tickler) handleReleases(ctx context.Context, releases []release) {
 	}
 	b := &clientBatch{Tickler: t, cause: "a VIP moved away from this node, and clients on this node were connected to it"}
 	remote := &clientBatch{Tickler: t, cause: "a VIP left this node without a handover"}
+	masqueraded := &clientBatch{Tickler: t, cause: "a VIP left this node, which has masqueraded connections of a port in forwarding mode Transparent"}
 	isLocal := t.localClientMatcher(ctx)
 	used := map[netip.Addr]bool{}
-	t.eachNATedConnection(ctx, model.Map(releases, func(r release) *model.VIP { return r.vip }), func(c model.Connection) {
+	vips := model.VIPs(model.Sorted(model.Map(releases, func(r release) *model.VIP { return r.vip }), (*model.VIP).Compare))
+	t.eachNATedConnection(ctx, vips, func(c model.Connection) {
 		if isLocal(c) && !isDNATedByKubeProxy(c) {
 			b.add(c)
 			used[c.To.Addr()] = true
-		} else if !isLocal(c) && hangsAfterFailover(lost[c.To.Addr()], c) {
+		}
+		if !isLocal(c) && hangsAfterFailover(lost[c.To.Addr()], c) {
 			remote.add(c)
+		}
+		if !isLocal(c) && mayReturnThroughTunnel(vips.Find(c.To.Addr()), c) {
+			masqueraded.add(c)
 		}
 	})
 	remote.sendInBackground(ctx, func() { remote.sendAfterFailover(ctx) })
+	masqueraded.sendInBackground(ctx, func() { masqueraded.sendAfterFlush(ctx) })
 	b.sendInBackground(ctx, func() {
 		sleep(ctx, t.LateReplies)
 		pollUntil(ctx, func() bool { return t.anyVIPIsServed(used) })
