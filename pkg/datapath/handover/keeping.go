@@ -3,6 +3,7 @@ package handover
 import (
 	"context"
 	"net/netip"
+	"slices"
 	"time"
 
 	"k8s.io/klog/v2"
@@ -40,7 +41,9 @@ type keeping struct {
 	hasReminded       bool
 	doubt             doubt
 	successorFailed   bool
-	endedAt           time.Time
+	// isStranded is true if the VIP has moved on after a port has changed its forwarding mode. Its new holder passes nothing on.
+	isStranded bool
+	endedAt    time.Time
 }
 
 func (t *Tracker) updateKeeping(view View, now time.Time) {
@@ -72,6 +75,7 @@ func (t *Tracker) updateKeeping(view View, now time.Time) {
 		}
 		successor := view.Peer(kept.Via)
 		kept.successorFailed = successor.Failed
+		kept.isStranded = kept.isOpen && !kept.isBound && kept.hasLostPorts() && !slices.Contains([]string{"", successor.Node}, view.Holder(vip))
 		isReported := successor.Alive && (model.Has(successor.Report.Passing, vip) || successor.Report.Truncated)
 		kept.doubt.update(now, isReported || view.LacksAPI || kept.isBound, successor.Alive)
 	}
@@ -206,6 +210,8 @@ func (k *keeping) isFinished(now time.Time) bool {
 	return !k.unboundAt.IsZero() && !k.countedAt.Before(k.unboundAt) && !k.isOpen && now.Sub(k.openAt) >= closeWithin
 }
 
+func (k *keeping) hasLostPorts() bool { return len(k.planned.HandoverPorts()) < len(k.frontends) }
+
 func (k *keeping) mustRemind(now time.Time) bool {
 	return !k.hasReminded && !k.Ending && !k.unboundAt.IsZero() && now.Sub(k.unboundAt) >= remindAfter
 }
@@ -217,7 +223,7 @@ func (k *keeping) whyItEnds(now time.Time) string {
 		return "the period has ended"
 	case k.successorFailed:
 		return "the new holder has failed"
-	case k.doubt.isTooLong(now):
+	case k.isStranded, k.doubt.isTooLong(now):
 		return "the new holder does not pass them on"
 	}
 	return ""
