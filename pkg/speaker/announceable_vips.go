@@ -30,6 +30,24 @@ func (s *Speaker) timeLeftToAnnounceVIPs() time.Duration {
 	return s.elector.AnnounceUntil().Sub(s.config.Clock())
 }
 
+// cutOffKnownWithin is how long the election may need to find out that a node without peers is cut off.
+const cutOffKnownWithin = 5 * time.Second
+
+// MayBeCutOff reports whether this node has just lost contact with all other speakers. If it can still send, a periodic
+// gratuitous ARP would take the clients back from the node that has taken over.
+func (s *Speaker) MayBeCutOff() bool {
+	at := s.lostPeersAt.Load()
+	return at != nil && time.Since(*at) < cutOffKnownWithin
+}
+
+func (s *Speaker) recordLossOfPeers(allSilent bool, now time.Time) {
+	if allSilent {
+		s.lostPeersAt.CompareAndSwap(nil, &now)
+	} else {
+		s.lostPeersAt.Store(nil)
+	}
+}
+
 // setAnnounceableVIPs stores the addresses for which MayAnnounce returns true. These are the addresses in `bindings`,
 // except the VIPs in `leavingVIPNames`. This node still serves the excluded VIPs, but another node is taking them over
 // or may already have done so.

@@ -40,6 +40,8 @@ type Config struct {
 	// immediately before every packet. If the answer is no, the Announcer sends nothing and
 	// retries later. Allowed must not block or call the Announcer. Any goroutine may call it.
 	Allowed func(netip.Addr) bool
+	// PostponesRefresh reports whether the periodic announcements must wait. Bursts and defences do not. It must not block. Optional.
+	PostponesRefresh func() bool
 	// OnError is called when announcing a binding starts to fail, and with a nil error when
 	// announcing works again. OnError must not call the Announcer. Optional.
 	OnError func(model.Binding, error)
@@ -71,18 +73,19 @@ type Config struct {
 // Announcer announces a set of VIPs. The goroutine of Run sends for all of them; each listening
 // socket has a goroutine of its own.
 type Announcer struct {
-	mayAnnounce     func(netip.Addr) bool
-	onError         func(model.Binding, error)
-	onClaim         func(model.AddressClaim)
-	holderMAC       func(model.Binding) (string, bool)
-	successors      func(model.Binding) []string
-	ignoresMAC      func(string) bool
-	isForeignMAC    func(string) bool
-	answersProbes   bool
-	useFastSearch   func() bool
-	claimMonitor    *claimMonitor
-	claimReportedAt map[claimKey]time.Time // last call of Seen; used only by the goroutine of Run
-	wake            chan struct{}          // buffered: wakes Run
+	mayAnnounce      func(netip.Addr) bool
+	postponesRefresh func() bool
+	onError          func(model.Binding, error)
+	onClaim          func(model.AddressClaim)
+	holderMAC        func(model.Binding) (string, bool)
+	successors       func(model.Binding) []string
+	ignoresMAC       func(string) bool
+	isForeignMAC     func(string) bool
+	answersProbes    bool
+	useFastSearch    func() bool
+	claimMonitor     *claimMonitor
+	claimReportedAt  map[claimKey]time.Time // last call of Seen; used only by the goroutine of Run
+	wake             chan struct{}          // buffered: wakes Run
 
 	mu              sync.Mutex // also held while sending, so no packet for a removed binding follows Set
 	transport       transport
@@ -96,7 +99,7 @@ func New(cfg Config) *Announcer {
 	a := &Announcer{
 		mayAnnounce: cfg.Allowed, onError: cfg.OnError, onClaim: cfg.Seen, transport: cfg.transport,
 		holderMAC: cfg.Holder, ignoresMAC: cfg.Ignores, isForeignMAC: cfg.IsForeign, answersProbes: cfg.AnswersProbes,
-		useFastSearch: cfg.FastSearch, successors: cfg.Successors,
+		useFastSearch: cfg.FastSearch, successors: cfg.Successors, postponesRefresh: cfg.PostponesRefresh,
 		claimReportedAt: map[claimKey]time.Time{},
 		wake:            make(chan struct{}, 1), schedule: newAnnounceSchedule(),
 		failingBindings: map[model.Binding]bool{},
@@ -270,6 +273,9 @@ func (a *Announcer) sendNextPacket(checked map[string]error, until time.Time) (n
 			return time.Time{}, true
 		}
 		return a.nextDueTime(), false
+	}
+	if a.postponesRefresh != nil && a.postponesRefresh() && a.schedule.postponeRefresh(b, now) {
+		return time.Time{}, true
 	}
 	changed, err := a.ensureSocket(b.Interface, now, checked)
 	if changed {

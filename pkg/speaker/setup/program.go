@@ -55,6 +55,8 @@ func AnnouncerConfig(logger klog.Logger, agent **speaker.Speaker, isolated bool)
 		Ignores:       func(mac string) bool { return (*agent).IgnoresHost(mac) },
 		IsForeign:     func(mac string) bool { return (*agent).IsForeignHost(mac) },
 		AnswersProbes: isolated,
+
+		PostponesRefresh: func() bool { return (*agent).MayBeCutOff() },
 		OnError: func(binding model.Binding, err error) {
 			if err != nil {
 				logger.Error(err, "Cannot announce the VIP, will retry", "vip", binding.Addr,
