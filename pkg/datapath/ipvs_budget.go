@@ -12,8 +12,8 @@ import (
 )
 
 // A Service with many ports and pods can keep IPVS busy all the time. For example, a Service with 10 ports and 1,000
-// pods that change every 15 s needs more than 1,000 writes a second, and the mh scheduler recomputes its hash table for
-// each write.
+// pods needs more than 1,000 writes a second if the pods change every 15 s. Each write is slow, because the mh scheduler
+// recomputes its hash table.
 //
 // Other VIPs must not wait for such a Service. So each Apply may spend only a limited time, its budget, on IPVS
 // changes. The remaining changes are left to the next Apply, which follows at once. The VIPs whose changes took the
@@ -158,10 +158,11 @@ func (s *applyStep) syncIPVS(have []model.Binding) {
 	s.applyAmendment(s.excludeRejectedVIPs)
 }
 
-// ipvsDeadlines returns two times at which this Apply must stop changing IPVS: one for the VIPs that this node is
-// taking over, and one for the other VIPs. If the last Apply postponed changes, this Apply may spend as much time on
-// IPVS as has passed since then, up to maxBudget. IPVS changes thus get half of the total time, so that even a busy
-// node eventually finishes them.
+// ipvsDeadlines returns when this Apply must stop changing IPVS. The first deadline is for the VIPs that this node is
+// taking over, and the second is for the other VIPs.
+//
+// If the last Apply postponed changes, the budget grows to the time that has passed since that Apply, up to maxBudget.
+// IPVS changes thus get half of the total time, so that even a busy node eventually finishes them.
 func (s *applyStep) ipvsDeadlines(have []model.Binding) (takeovers, others time.Time) {
 	now := time.Now()
 	budget := ipvsBudget
@@ -223,7 +224,7 @@ func (s *applyStep) applyVIPChanges(vip vipChanges, until time.Time) map[model.F
 }
 
 // markedFirst puts the changes of virtual services with a firewall mark before the others. While such a service is missing,
-// IPVS gives its packets to the service with the VIP's address, which would hide the client's IP.
+// IPVS gives the marked packets to the service with the VIP's address. That service would hide the client's IP.
 func markedFirst(changes []serviceChange) []serviceChange {
 	slices.SortStableFunc(changes, func(a, b serviceChange) int { return cmp.Compare(min(b.frontend.Mark, 1), min(a.frontend.Mark, 1)) })
 	return changes

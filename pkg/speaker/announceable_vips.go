@@ -10,8 +10,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// announceableVIPs is the set of VIPs for which this node may send gratuitous ARP. It contains the VIPs that this node
-// holds, except those that are or may be bound on another node too (election.Status.UnannouncedVIPs).
+// announceableVIPs is the set of VIPs for which this node may send gratuitous ARP. The set has the VIPs that this node
+// holds. A VIP is left out if another node may have bound it too (election.Status.UnannouncedVIPs).
 type announceableVIPs struct {
 	plannedBindings  []model.Binding
 	excludedVIPNames []string

@@ -175,10 +175,10 @@ func (a *Announcer) Repeat(b model.Binding) {
 	}
 }
 
-// Ask sends one ARP or NDP probe for each address that this node has just released, without waiting for answers. When
-// the node that has taken over the address sees the probe, it announces the address again (see Repeat). That corrects
-// any neighbour that got an answer from this node just before the release, and could otherwise keep using this node's
-// MAC address for half a minute. If that node is known, the probe is a unicast, which also crosses EVPN leaves.
+// Ask sends one ARP or NDP probe for each address that this node has just released. It does not wait for answers.
+// The new holder reacts to the probe by announcing the address again (see Repeat). Without this announcement, a
+// neighbour that resolved the address just before the release could use this node's MAC address for half a minute.
+// If the new holder is known, the probe is a unicast, because EVPN leaves may drop broadcast probes.
 func (a *Announcer) Ask(gone []model.Binding) {
 	if len(gone) == 0 {
 		return

@@ -8,12 +8,13 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// This file handles VIPs that left this node without a handover, as after a lost link or a crash of the speaker. Only
-// this node knows the clients of such a VIP. It lists the clients before IPVS is flushed, and tickles them once it
-// reaches the new holder.
+// This file handles VIPs that left this node without a handover, for example after a lost link or a crash of the speaker.
+// Only this node knows the clients of such a VIP. The Tickler lists the clients before IPVS is flushed, and tickles
+// them once the new holder is reachable.
 //
-// The tickles come from a VIP that this node no longer has. A fabric that learns addresses from packets then sends the
-// client's response here. This node forwards the response to the holder. The holder's next packet corrects the fabric.
+// The source of these tickles is a VIP that this node no longer has. A fabric that learns addresses from packets
+// therefore sends the client's response to this node, which forwards the response to the holder. The holder's next
+// packet corrects the fabric.
 
 // Lost is like Released, for VIPs in Layer 2 mode that left without a handover, or may have left while no speaker ran.
 // Their clients on other hosts get tickle ACKs too.

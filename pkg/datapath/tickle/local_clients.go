@@ -13,9 +13,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// This file handles local clients, which are the processes and pods of this node. They use this node's IPVS only while
-// this node has the VIP, so their connections break when the VIP arrives or leaves. The old and the new holder each
-// send tickle ACKs to their own local clients. These packets do not leave the node.
+// This file handles local clients, which are the processes and pods of this node. Local clients use this node's IPVS
+// only while this node has the VIP. Their connections therefore break when the VIP arrives or leaves. Each holder
+// sends tickle ACKs to its own local clients, and these tickle ACKs do not leave the node.
 
 const (
 	// afterArrival is the delay between a VIP's arrival and the tickle ACKs to local clients. A shorter delay could
