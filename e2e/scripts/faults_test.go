@@ -71,14 +71,15 @@ func (p *scriptRun) faultCommands() map[string]command {
 			n.cuts, n.dropStep = nil, ""
 			n.kernel.addresses.SetInterfaces(n.links()...)
 		}),
-		"drop":       p.nodeFieldCommand(" STEP", func(n *node, args []string) { n.dropStep = model.ProbeStep(args[0]) }),
-		"skew":       p.nodeFieldCommand(" TIME", func(n *node, args []string) { n.clockSkew = must(time.ParseDuration(args[0])) }),
-		"lack":       p.kernelFieldCommand(" [SCHEDULER...]", func(n *node, args []string) { n.missingModules = args }),
-		"noloop":     p.kernelFieldCommand("", func(n *node, _ []string) { n.noPolicyLoop = true }),
-		"own":        p.kernelFieldCommand(" ADDRESS", func(n *node, args []string) { n.unlistedAddresses = []netip.Addr{netip.MustParseAddr(args[0])} }),
-		"relay":      p.nodeCommand(" [PROBLEM]", setRelay),
-		"kube-ipvs0": p.kernelFieldCommand(" [gone]", func(n *node, args []string) { n.proxyUsesIPVS = len(args) == 0 }),
-		"damage":     p.nodeCommand(" LAYER", damageKernelState),
+		"drop":        p.nodeFieldCommand(" STEP", func(n *node, args []string) { n.dropStep = model.ProbeStep(args[0]) }),
+		"skew":        p.nodeFieldCommand(" TIME", func(n *node, args []string) { n.clockSkew = must(time.ParseDuration(args[0])) }),
+		"lack":        p.kernelFieldCommand(" [SCHEDULER...]", func(n *node, args []string) { n.missingModules = args }),
+		"refuse-ipvs": p.kernelFieldCommand(" [no-longer]", func(n *node, args []string) { n.ipvsRefuses = len(args) == 0 }),
+		"noloop":      p.kernelFieldCommand("", func(n *node, _ []string) { n.noPolicyLoop = true }),
+		"own":         p.kernelFieldCommand(" ADDRESS", func(n *node, args []string) { n.unlistedAddresses = []netip.Addr{netip.MustParseAddr(args[0])} }),
+		"relay":       p.nodeCommand(" [PROBLEM]", setRelay),
+		"kube-ipvs0":  p.kernelFieldCommand(" [gone]", func(n *node, args []string) { n.proxyUsesIPVS = len(args) == 0 }),
+		"damage":      p.nodeCommand(" LAYER", damageKernelState),
 		"hostport": p.kernelFieldCommand(" [FRONTEND...]", func(n *node, args []string) {
 			n.hostPorts = nil
 			for _, arg := range args {

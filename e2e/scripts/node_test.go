@@ -52,6 +52,7 @@ type node struct {
 	backendsHang      bool         // its pods and servers do not answer
 	proxyUsesIPVS     bool         // the node has the device of kube-proxy in ipvs mode
 	noPolicyLoop      bool         // the kernel refuses the devices of the policy loop
+	ipvsRefuses       bool         // every write to IPVS fails
 	unlistedAddresses []netip.Addr // its addresses that the Node lacks
 	hostPorts         []model.Frontend
 }
@@ -165,6 +166,10 @@ func (k *kernel) syncWithNode(n *node) {
 	k.addresses.SetOwn(slices.Concat(n.addresses, n.dataAddresses(), n.unlistedAddresses, model.Map(n.podNetworks, netip.Prefix.Addr))...)
 	k.addresses.SetInterfaces(n.links()...)
 	k.ipvs.RemoveSchedulers(n.missingModules...)
+	k.ipvs.FailOn(nil)
+	if n.ipvsRefuses {
+		k.ipvs.FailOn(func(ipvs.Change) error { return errors.New("cannot allocate memory") })
+	}
 	k.table.SetHostPorts(n.hostPorts...)
 	noLoop := n.noPolicyLoop
 	k.addresses.FailOn(func(b model.Binding) error {

@@ -16,8 +16,9 @@ import (
 //  4. The backends of a released VIP are removed briefly, so that IPVS forgets their connections: removeBackendsToFlush.
 //  5. Backends that are host ports of this node are left out, because IPVS cannot reach them: withoutLocalHostPorts.
 //  6. IPVS changes that exceed the time budget wait for the next Apply: postponeChanges.
+//  7. Some nftables rules stay while IPVS has the old backends: keepRulesOfOldBackends.
 //
-// Amendments 5 and 6 depend on what the running Apply finds out, so applyStep.run makes them later than the others. All
+// Amendments 5 to 7 depend on what the running Apply finds out, so applyStep.run makes them later than the others. All
 // other changes to applyStep.want only add facts that were read from the kernel, and do not modify the VIPs.
 
 // planAmendment returns a modified copy of the wanted state, and the time at which Apply must run again even if the plan is

@@ -153,7 +153,7 @@ func (s *applyStep) syncIPVS(have []model.Binding) {
 		s.postponedAt = time.Now()
 		s.requestReapplyAt(s.postponedAt)
 	}
-	s.want.VIPs = s.want.VIPs.With(postponed...)
+	s.want.VIPs, s.postponedVIPs = s.want.VIPs.With(postponed...), postponed.Addrs()
 	// IPVS may have rejected more VIPs in this Apply, so exclude those too.
 	s.applyAmendment(s.excludeRejectedVIPs)
 }

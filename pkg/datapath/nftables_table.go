@@ -101,18 +101,6 @@ func (s *applyStep) tableDuringIPVSSync(have []model.Binding) model.NodeState {
 	return state
 }
 
-// keepUntilIPVSChanges adds to a VIP the rules of its old state that IPVS needs for as long as it has the old backends:
-//   - During a drain, SYNs go to a separate virtual service until the terminating pods have weight 0.
-//   - A client that must not be masqueraded keeps its source IP, or keeps waiting for a pod.
-func keepUntilIPVSChanges(vip, old *model.VIP) {
-	vip.DivertedSYNs = slices.Compact(model.Sorted(slices.Concat(vip.DivertedSYNs, old.DivertedSYNs), model.Frontend.Compare))
-	vip.AwaitingPod = slices.Compact(model.Sorted(slices.Concat(vip.AwaitingPod, old.AwaitingPod), model.Frontend.Compare))
-	kept := slices.DeleteFunc(slices.Clone(old.SNATs), func(snat model.SNAT) bool { return snat.Source != model.FromClient })
-	if len(kept) > 0 {
-		vip.SNATs = slices.Compact(model.Sorted(append(kept, vip.SNATs...), model.SNAT.Compare))
-	}
-}
-
 // wantedTable returns the content of the nftables table for the wanted state, and adds the VIPs in the list leaving,
 // with all their ports closed.
 func (s *applyStep) wantedTable(leaving []netip.Addr) model.NodeState {

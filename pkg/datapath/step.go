@@ -29,6 +29,7 @@ type applyStep struct {
 	tableResynced     bool         // true if this Apply has read the whole nftables table and made it match the plan
 	bindingsUnchanged bool         // true if exactly the wanted VIPs are already bound and announced
 	vipsWithHostPorts model.VIPs   // want.VIPs before withoutLocalHostPorts was applied
+	postponedVIPs     []netip.Addr // VIPs with IPVS changes that are left to the next Apply
 	flushingVIPs      []netip.Addr // released VIPs whose backends this Apply removes to flush connections
 }
 
@@ -81,6 +82,7 @@ func (s *applyStep) run(ctx context.Context) error {
 	s.scheduleBackendRestore()
 
 	// 5. Write the final nftables rules: open the new ports.
+	s.keepRulesOfOldBackends()
 	s.setHostPortRedirects()
 	if err := s.syncNFTables(ctx, s.wantedTable(s.obsoleteVIPs)); err != nil {
 		if s.findVIPsRejectedByNFTables(ctx) {

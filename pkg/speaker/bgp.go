@@ -49,7 +49,7 @@ func (t *vipStateTable) yieldBGPVIPs(yield func(routing.Row) bool) {
 		}
 		view := routing.Row{
 			VIP: r.vip, Addr: r.addr, Candidacy: r.candidateNodes, Plan: r.planOrEmpty(),
-			Denied: r.hasBGPAddressConflict, Routed: r.kernelAcceptsBGPTraffic, Failed: r.kernelError != "", Route: &r.bgpRoute,
+			Denied: r.hasBGPAddressConflict, Routed: r.kernelAcceptsBGPTraffic && !r.routeDelayed, Failed: r.kernelError != "", Route: &r.bgpRoute,
 		}
 		if !yield(view) {
 			return

@@ -1,0 +1,69 @@
+package datapath
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// nftables and IPVS cannot be changed together. Some rules of a VIP therefore stay for as long as IPVS may choose its old
+// backends: while an Apply changes IPVS, and afterwards if the changes were postponed or have failed.
+
+// keepUntilIPVSChanges adds to a VIP the rules of its old state that the old backends need:
+//   - During a drain, SYNs go to a separate virtual service until the terminating pods have weight 0.
+//   - A client that must not be masqueraded keeps its source IP, or keeps waiting for a pod.
+func keepUntilIPVSChanges(vip, old *model.VIP) {
+	vip.DivertedSYNs = slices.Compact(model.Sorted(slices.Concat(vip.DivertedSYNs, old.DivertedSYNs), model.Frontend.Compare))
+	vip.AwaitingPod = slices.Compact(model.Sorted(slices.Concat(vip.AwaitingPod, old.AwaitingPod), model.Frontend.Compare))
+	kept := slices.DeleteFunc(slices.Clone(old.SNATs), func(snat model.SNAT) bool { return snat.Source != model.FromClient })
+	if len(kept) > 0 {
+		vip.SNATs = slices.Compact(model.Sorted(append(kept, vip.SNATs...), model.SNAT.Compare))
+	}
+}
+
+// keepRulesOfOldBackends amends the VIPs whose IPVS changes were postponed or have failed.
+func (s *applyStep) keepRulesOfOldBackends() {
+	var amended model.VIPs
+	for _, addr := range slices.Compact(model.Sorted(slices.AppendSeq(s.postponedVIPs, maps.Keys(s.outcome.Failed)), netip.Addr.Compare)) {
+		vip, old := s.want.VIPs.Find(addr), s.tableContent.VIPs.Find(addr)
+		if vip == nil || old == nil {
+			continue
+		}
+		// After a failed read, it is unknown which backends IPVS has.
+		if isKnown := s.outcome.Failed[addr] == nil || s.rejectedVIPs[addr] != nil; isKnown {
+			old = rulesOfOldBackends(old, vip, s.requestedState.VIPs.Find(addr))
+		}
+		kept := *vip
+		keepUntilIPVSChanges(&kept, old)
+		amended = append(amended, &kept)
+		if len(kept.AwaitingPod) > len(vip.AwaitingPod) {
+			s.outcome.Delayed = append(s.outcome.Delayed, addr)
+			s.want.Uplinks = model.Distinct(s.want.Uplinks, s.tableContent.Uplinks)
+		}
+	}
+	s.want.VIPs = s.want.VIPs.With(amended...)
+}
+
+// rulesOfOldBackends returns the part of `old` that belongs to virtual services with a backend that should no longer get
+// connections. `kernel` has the virtual services as they are in IPVS. The other rules must end, because a VIP may stay
+// rejected or busy for hours.
+func rulesOfOldBackends(old, kernel, requested *model.VIP) *model.VIP {
+	ports, backends := map[model.Frontend]bool{}, map[netip.Addr]bool{}
+	for _, have := range kernel.VirtualServices {
+		want, _ := requested.VirtualService(have.Frontend)
+		if change := (serviceChange{have: []model.VirtualService{have}, want: []model.VirtualService{want}}); change.retiresBackend() {
+			ports[have.ByAddress()] = true
+			for _, b := range have.Backends {
+				backends[b.Addr.Addr()] = true
+			}
+		}
+	}
+	isUpToDate := func(port model.Frontend) bool { return !ports[port] }
+	return &model.VIP{
+		DivertedSYNs: slices.DeleteFunc(slices.Clone(old.DivertedSYNs), isUpToDate),
+		AwaitingPod:  slices.DeleteFunc(slices.Clone(old.AwaitingPod), isUpToDate),
+		SNATs:        slices.DeleteFunc(slices.Clone(old.SNATs), func(snat model.SNAT) bool { return !backends[snat.Backend.Addr()] }),
+	}
+}
