@@ -168,6 +168,7 @@ func eligibleNodesFromNodeState(
 ) Candidacy {
 	out := Candidacy{Excluded: map[string]reason.Finding{}}
 	podNodesByService := podNodesByLocalPolicyService(vip, withOnlyTrustedSlices(vip, slicesOf))
+	addTerminatingPodsIfNeeded(podNodesByService, vip, nodes, withOnlyTrustedSlices(vip, slicesOf))
 	if vip.Spec.ByBGP() {
 		routed := chooseBGPAnnouncers(vip, nodes, podNodesByService, isWithdrawnWithoutBackends(vip, withOnlyTrustedSlices(vip, slicesOf)))
 		if !vip.Spec.OnLAN() {
