@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
@@ -40,8 +41,9 @@ func (s *Speaker) MayBeCutOff() bool {
 	return at != nil && time.Since(*at) < cutOffKnownWithin
 }
 
-func (s *Speaker) recordLossOfPeers(allSilent bool, now time.Time) {
-	if allSilent {
+func (s *Speaker) recordLossOfPeers(status election.Status, now time.Time) {
+	s.isCutOff.Store(status.AllPeersSilent && status.LacksAPI)
+	if status.AllPeersSilent {
 		s.lostPeersAt.CompareAndSwap(nil, &now)
 	} else {
 		s.lostPeersAt.Store(nil)
