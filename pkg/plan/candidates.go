@@ -52,6 +52,8 @@ type NodeInfo struct {
 	Interfaces []model.Interface
 	// Sessions are the node's established BGP sessions.
 	Sessions []model.Peering
+	// InheritedSessions replace Sessions while the node's speaker restarts. Routers with graceful restart still use their routes.
+	InheritedSessions []model.Peering
 	// Spare and Inactive apply to large clusters, where only selected nodes take part in the election of VIP holders:
 	//   - Spare is true if the node is no longer selected, but is still in the election. It is the last choice for a
 	//     VIP.
@@ -80,7 +82,7 @@ type Candidacy struct {
 	// For a VIP that uses only BGP, Candidacy.Nodes is empty. Candidacy.Excluded then also lists the announcing nodes
 	// that routers avoid, with the reason, such as a cordon.
 	Ranks map[string]int
-	// Backup is the node in Ranks that stands in for the node of an egress pod, or "".
+	// Backup is the node in Ranks that stands in for chosen announcers without an established session, or "".
 	Backup string
 	// NonAnnouncers are the nodes that accept the traffic of a BGP VIP, but do not announce its route. Such a node has
 	// no local pod, cannot reach the VIP's gateway, or is left out because of maxAnnouncers.

@@ -99,7 +99,7 @@ type nodeSubnets struct {
 func nodeSubnetsOf(nodes []NodeInfo) nodeSubnets {
 	n := nodeSubnets{prefixes: map[netip.Prefix]bool{}}
 	for i := range nodes {
-		n.anyNodeHasBGPSession = n.anyNodeHasBGPSession || len(nodes[i].Sessions) > 0
+		n.anyNodeHasBGPSession = n.anyNodeHasBGPSession || len(nodes[i].Sessions)+len(nodes[i].InheritedSessions) > 0
 		for _, item := range nodes[i].Interfaces {
 			for _, network := range item.Prefixes {
 				n.prefixes[network.Masked()] = true

@@ -76,15 +76,15 @@ func (s *Speaker) planBGPRoutes(now time.Time) {
 		Nodes: s.nodes.all, Interfaces: s.localNetwork.interfacesWithCarrier, Own: s.localNetwork.nodeAddresses, Changed: changed,
 	}, now))
 	if !t.anyRowChanged(func(was, now *vipStateRow) bool {
-		return was.bgpRoute.Served != now.bgpRoute.Served || was.bgpRoute.Aggregated != now.bgpRoute.Aggregated
+		return was.bgpRoute.Served != now.bgpRoute.Served || was.bgpRoute.Aggregated != now.bgpRoute.Aggregated || was.bgpRoute.IsBackup != now.bgpRoute.IsBackup
 	}) {
 		return
 	}
-	s.servedBGPVIPNames, s.aggregatedVIPNames = map[string]bool{}, map[string]bool{}
+	s.servedBGPVIPNames, s.aggregatedVIPNames, s.backupVIPNames = map[string]bool{}, map[string]bool{}, map[string]bool{}
 	for _, r := range t.oldAndNewRows() {
 		if r.bgpRoute.Served {
 			s.servedBGPVIPNames[r.vip.Name] = true
-			s.aggregatedVIPNames[r.vip.Name] = r.bgpRoute.Aggregated
+			s.aggregatedVIPNames[r.vip.Name], s.backupVIPNames[r.vip.Name] = r.bgpRoute.Aggregated, r.bgpRoute.IsBackup
 		}
 	}
 }
