@@ -59,7 +59,7 @@ func BenchmarkAblation(b *testing.B) {
 		b.Run("without="+step.without, func(b *testing.B) {
 			_, err := c.Output(b.Context(), step.node, "sh", "-ec", step.command)
 			must(b, err)
-			c.compareWithLimit(b, limit, holder)
+			c.compareEntries(b, limit, holder)
 		})
 	}
 }

@@ -49,6 +49,7 @@ bench-packets: bench-limit
 	$(call bench_packets,$(MANIFESTS))
 
 # Of these only Masquerade on a holder with a backend pod: this tree, the last release and kube-proxy, each beside IPVS with one SNAT rule.
+# The rows to-release compare this tree directly with the release.
 .PHONY: bench-limit
 bench-limit: setup
 	release=$$(e2e/release.sh $(lastword $(RELEASE))) && FAIRLEAD_E2E=1 FAIRLEAD_UPGRADE=1 $(GO) test -count=1 -timeout 30m \

@@ -36,8 +36,10 @@ func BenchmarkLimit(b *testing.B) {
 	must(b, s.Fault(ctx, cluster.StartSpeaker, nodeHolder))
 	c, limit := newLimitbed(b, s)
 	proxy := entry{"kube-proxy", nodePlain, c.byKubeProxy(b, farPod), c.byKubeProxy(b, plainPod)}
-	today := c.holderEntry(b, "today", nodeHolder)
-	c.compareWithLimit(b, limit, today, c.holderEntry(b, "release", nodeReleased), proxy)
+	today, release := c.holderEntry(b, "today", nodeHolder), c.holderEntry(b, "release", nodeReleased)
+	c.compareEntries(b, limit, today, release, proxy)
+	// The machine's speed drifts between two rows, so only taking turns shows a difference of 2 %.
+	b.Run("to-release", func(b *testing.B) { c.compareEntries(b, release, today) })
 	b.Run("alone", func(b *testing.B) {
 		c.compareHolders(b, []duel{{"today-to-kube-proxy", today.far, proxy.far, [2]string{farPod, farPod}}})
 	})
@@ -81,14 +83,14 @@ func (c *packetbed) holderEntry(b *testing.B, name, node string) entry {
 	return entry{name, node, c.byVIPOf(b, node, masquerade, farPod), c.byVIPOf(b, node, masquerade, podOf(node))}
 }
 
-// compareWithLimit measures the whole way through some entries.
-func (c *packetbed) compareWithLimit(b *testing.B, limit entry, entries ...entry) {
+// compareEntries measures the whole way through some entries, each in turns with the rival.
+func (c *packetbed) compareEntries(b *testing.B, rival entry, entries ...entry) {
 	b.Helper()
 	var far, own, other []duel
 	for _, e := range entries {
-		pods := [2]string{podOf(e.node), podOf(limit.node)}
-		far = append(far, duel{e.name, e.far, limit.far, [2]string{farPod, farPod}})
-		own = append(own, duel{e.name, e.own, limit.own, pods})
+		pods := [2]string{podOf(e.node), podOf(rival.node)}
+		far = append(far, duel{e.name, e.far, rival.far, [2]string{farPod, farPod}})
+		own = append(own, duel{e.name, e.own, rival.own, pods})
 		other = append(other, duel{e.name, c.ends[pods[0]], c.ends[pods[1]], pods})
 	}
 	c.compareBursts(b, "new", far)
