@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/netip"
 	"slices"
+	"time"
 
 	"github.com/fairlead/fairlead/pkg/model"
 )
@@ -15,6 +16,9 @@ import (
 // The source of these tickles is a VIP that this node no longer has. A fabric that learns addresses from packets
 // therefore sends the client's response to this node, which forwards the response to the holder. The holder's next
 // packet corrects the fabric.
+
+// bindWithin is how long a node that has just become the holder may need to check the address for conflicts and bind it.
+const bindWithin = 500 * time.Millisecond
 
 // Lost is like Released, for VIPs in Layer 2 mode that left without a handover, or may have left while no speaker ran.
 // Their clients on other hosts get tickle ACKs too.
@@ -30,7 +34,7 @@ func hangsAfterFailover(vip *model.VIP, c model.Connection) bool {
 // which has flushed the connections if another node held the VIP in between.
 func (b *clientBatch) sendAfterFailover(ctx context.Context) {
 	isServed := func(vip netip.Addr) bool { return b.ReachesHolder(vip) || b.keepsServingVIP(vip) }
-	waiting := b.clients
+	waiting, bindWait := b.clients, time.Duration(0)
 	sleep(ctx, b.LateReplies)
 	pollUntil(ctx, func() bool {
 		isReady := model.Memoize(isServed)
@@ -43,8 +47,10 @@ func (b *clientBatch) sendAfterFailover(ctx context.Context) {
 			return true
 		})
 		if len(b.clients) > 0 {
+			sleep(ctx, bindWait)
 			b.send(ctx, isServed)
 		}
+		bindWait = bindWithin
 		return len(waiting) == 0
 	})
 }
