@@ -23,7 +23,8 @@ import (
 func (s *Speaker) newHandoverTracker() *handover.Tracker {
 	config := handover.Config{
 		Kernel: s.config.Kernel.Handover, Notify: s.Notify, Ended: s.reportHandoverReset,
-		Prompt: func(string, []model.Connection) {}, Lost: func(...*model.VIP) {}, Remind: func(...*model.VIP) {},
+		ReachesHolder: func(vip netip.Addr) bool { return s.elector.ActingHolder(viprequest.VIPName(vip)).Reachable },
+		Prompt:        func(string, []model.Connection) {}, Lost: func(...*model.VIP) {}, Remind: func(...*model.VIP) {},
 	}
 	if s.tickles != nil {
 		config.Prompt, config.Lost, config.Remind = s.tickles.tickler.Prompt, s.tickles.tickler.Lost, s.tickles.tickler.Remind

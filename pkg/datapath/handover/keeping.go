@@ -39,8 +39,10 @@ type keeping struct {
 	countedAt, openAt time.Time
 	unboundAt         time.Time
 	hasReminded       bool
-	doubt             doubt
-	successorFailed   bool
+	// isCutOff is true if this node did not reach the new holder at the last count.
+	isCutOff        bool
+	doubt           doubt
+	successorFailed bool
 	// isStranded is true if the VIP has moved on after a port has changed its forwarding mode. Its new holder passes nothing on.
 	isStranded bool
 	endedAt    time.Time
@@ -113,12 +115,13 @@ func (s slots) of(successor netip.Addr) (slot int, found bool) {
 // checkKeeping counts connections and ends handovers. It reports whether the state or the report has changed.
 func (t *Tracker) checkKeeping(ctx context.Context) (changed bool) {
 	now := time.Now()
-	open := map[*keeping]bool{}
+	open, reachesHolder := map[*keeping]bool{}, map[*keeping]bool{}
 	for kept, frontends := range t.dueForCount(now) {
-		open[kept] = t.hasOpenConnections(frontends)
+		open[kept], reachesHolder[kept] = t.hasOpenConnections(frontends), t.config.ReachesHolder(kept.VIP)
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	var lost, reminded model.VIPs
 	for kept, isOpen := range open {
 		isOpen = isOpen || t.passesOpenConnections(kept.VIP)
 		changed = changed || isOpen != kept.isOpen
@@ -126,8 +129,13 @@ func (t *Tracker) checkKeeping(ctx context.Context) (changed bool) {
 		if isOpen {
 			kept.openAt = now
 		}
+		// The new holder resets the connections if the link fails, but the same failure may lose its tickles.
+		wasCutOff := kept.isCutOff
+		kept.isCutOff = isOpen && !kept.isBound && !reachesHolder[kept]
+		if kept.isCutOff && !wasCutOff && !kept.Ending {
+			lost = append(lost, kept.planned)
+		}
 	}
-	var lost, reminded model.VIPs
 	for vip, kept := range t.keeping {
 		switch cause := kept.whyItEnds(now); {
 		case kept.Ending && now.Sub(kept.endedAt) >= listWithin, !kept.Ending && kept.isFinished(now):

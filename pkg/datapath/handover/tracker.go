@@ -57,6 +57,8 @@ type Config struct {
 	// and Lost tickles all clients of VIPs whose connections may have broken on this node.
 	Prompt       func(cause string, connections []model.Connection)
 	Remind, Lost func(vips ...*model.VIP)
+	// ReachesHolder reports whether this node reaches the holder of a VIP on the VIP's link.
+	ReachesHolder func(vip netip.Addr) bool
 	// Ended is called when the end of a handover has reset connections.
 	Ended func(Reset)
 }

@@ -81,7 +81,8 @@ func runOnNode(t *testing.T, test func(*testing.T, *fakeNode)) {
 		n := &fakeNode{}
 		n.Tracker = New(Config{
 			Kernel: n, Notify: func() {}, Prompt: func(string, []model.Connection) {}, Lost: func(...*model.VIP) {}, Remind: func(...*model.VIP) {},
-			Ended: func(reset Reset) { n.locked(func() { n.resets = append(n.resets, reset) }) },
+			ReachesHolder: func(netip.Addr) bool { return true },
+			Ended:         func(reset Reset) { n.locked(func() { n.resets = append(n.resets, reset) }) },
 		})
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
