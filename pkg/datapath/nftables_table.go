@@ -84,6 +84,7 @@ func (s *applyStep) tableDuringIPVSSync(have []model.Binding) model.NodeState {
 		}
 		vip = vip.WithVirtualServices(services)
 		if old != nil {
+			vip.AwaitingPod = slices.Concat(vip.AwaitingPod, portsChangingTrafficPolicy(vip, old), portsChangingTrafficPolicy(old, vip))
 			keepUntilIPVSChanges(vip, old)
 		}
 		vip.ServiceProxyFrontends = model.Sorted(proxied, model.Frontend.Compare)

@@ -23,6 +23,27 @@ func keepUntilIPVSChanges(vip, old *model.VIP) {
 	}
 }
 
+// portsChangingTrafficPolicy returns the ports that use tunnels in one state of a VIP, and only local pods in the other. Their
+// new connections must wait while IPVS changes, because the service with the VIP's address would send them to other nodes without a tunnel.
+func portsChangingTrafficPolicy(tunneled, local *model.VIP) (ports []model.Frontend) {
+	for _, service := range tunneled.VirtualServices {
+		if !service.Mark.IsOutside() {
+			continue
+		}
+		port := service.ByAddress()
+		if _, staysTunneled := local.MarkedService(port, model.Mark.IsOutside); staysTunneled {
+			continue
+		}
+		byAddress, _ := local.VirtualService(port)
+		if slices.ContainsFunc(byAddress.Backends, func(b model.Backend) bool {
+			return slices.Contains(local.SNATs, model.SNAT{VIP: port.Addr, Proto: port.Proto, Backend: b.Addr, Source: model.FromClient})
+		}) {
+			ports = append(ports, port)
+		}
+	}
+	return ports
+}
+
 // keepRulesOfOldBackends amends the VIPs whose IPVS changes were postponed or have failed.
 func (s *applyStep) keepRulesOfOldBackends() {
 	var amended model.VIPs

@@ -51,6 +51,9 @@ func TestOutsideClientsAreNotMasqueradedWhileIPVSChanges(t *testing.T) {
 	local, awaiting := withServices(holderState(), first), withServices(holderState(), first)
 	local.VIPs[0].SNATs = []model.SNAT{{VIP: port.Addr, Proto: port.Proto, Backend: first.Backends[0].Addr, Source: model.FromClient}}
 	awaiting.VIPs[0].AwaitingPod, awaiting.Uplinks = []model.Frontend{port}, []string{"eth0"}
+	localSecond := withServices(holderState(), second)
+	localSecond.VIPs[0].SNATs = []model.SNAT{{VIP: port.Addr, Proto: port.Proto, Backend: second.Backends[0].Addr, Source: model.FromClient}}
+	waits := func(s model.NodeState) bool { return len(s.VIPs[0].AwaitingPod) > 0 }
 	for name, test := range map[string]struct {
 		from, to model.NodeState
 		isSafe   func(model.NodeState) bool
@@ -59,6 +62,8 @@ func TestOutsideClientsAreNotMasqueradedWhileIPVSChanges(t *testing.T) {
 		"a local pod arrives": {awaiting, withServices(holderState(), second), func(s model.NodeState) bool {
 			return len(s.VIPs[0].AwaitingPod) > 0 && len(s.Uplinks) > 0
 		}},
+		"Local becomes Cluster": {local, withServices(holderState(), second, outside(second)), waits},
+		"Cluster becomes Local": {withServices(holderState(), first, outside(first)), localSecond, waits},
 		"the first pod starts": {withServices(holderState(), none, outside(none)), withServices(holderState(), second, outside(second)),
 			func(s model.NodeState) bool {
 				marked, _ := s.VIPs[0].VirtualService(port.Outside())
