@@ -17,6 +17,7 @@ type connection struct {
 	entryNode *node
 	vip       netip.Addr
 	service   model.Frontend
+	port      uint16 // if it differs from that of the service, as with a port range
 	backend   netip.AddrPort
 	// gone says why the node no longer has the connection, and broken is set once the client can know that.
 	gone, broken error
@@ -94,7 +95,7 @@ func (c *connection) nextSegment(isKnown bool) segment {
 		c.movedAt = time.Now()
 		c.client = netip.AddrPortFrom(outsideAddress(c.vip), uint16(firstActivePort+w.client.activePortsUsed%activePorts))
 	}
-	s := segment{client: c.client, to: netip.AddrPortFrom(c.vip, c.service.Port)}
+	s := segment{client: c.client, to: netip.AddrPortFrom(c.vip, cmp.Or(c.port, c.service.Port))}
 	if isKnown {
 		s.owner = c.entryNode
 	}

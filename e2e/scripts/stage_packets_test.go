@@ -125,7 +125,8 @@ func (j *packetTrace) balance(n *node, vip *model.VIP, key model.Frontend) error
 		if err := j.forward(n, vip, key, b); err != nil {
 			j.fail(fmt.Errorf("%s sends connections to %v, but %w", n.name, b.Addr, err))
 		} else if j.firstConnection == nil && !key.Mark.IsDecap() && len(j.reply.Answers) == before+1 {
-			j.firstConnection = &namedConnection{connection{entryNode: n, vip: vip.Addr, service: key, backend: b.Addr}, j.reply.Answers[before].Backend}
+			opened := connection{entryNode: n, vip: vip.Addr, service: key, port: j.frontend.Port, backend: b.Addr}
+			j.firstConnection = &namedConnection{opened, j.reply.Answers[before].Backend}
 		}
 		seesAnswer := b.Forwarding == model.Masquerade && len(j.reply.Answers) > before
 		n.kernel.counters.add(j.client, j.frontend, backendKey{key, b.Addr}, seesAnswer)
