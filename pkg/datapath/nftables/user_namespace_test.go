@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/fairlead/fairlead/pkg/datapath/netnstest"
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 // The test runs itself again in a user namespace. Older kernels accept all rules there, and newer ones reject those
@@ -31,11 +32,19 @@ func TestKernelTableWorksInAUserNamespace(t *testing.T) {
 		t.Error("the first Sync must write, and the second must not")
 	}
 	// In a user namespace nft cannot enlarge its socket buffer, which limits the size of a file that it loads.
-	// Handovers and the guard of forwarding need IPVS, so their rules are never saved there.
-	saved := withGatewaysAndRanges(allForwardings())
-	saved.ForwardGuards = nil
-	mustSync(t, table, saved)
+	mustSync(t, table, withoutIPVS(withGatewaysAndRanges(allForwardings())))
 	saveAndLoad(t, "nft")
+}
+
+// withoutIPVS returns the part of a state that a node in a user namespace can have.
+func withoutIPVS(all model.NodeState) (s model.NodeState) {
+	s.Uplinks, s.Gateways, s.Egress, s.ClusterNetworks, s.HostPortRedirects = all.Uplinks, all.Gateways, all.Egress, all.ClusterNetworks, all.HostPortRedirects
+	for _, vip := range all.VIPs {
+		s.VIPs = append(s.VIPs, &model.VIP{
+			Addr: vip.Addr, Exposed: vip.Exposed, ServiceProxyFrontends: vip.ServiceProxyFrontends, SourceRanges: vip.SourceRanges, DeniedLocally: vip.DeniedLocally,
+		})
+	}
+	return s
 }
 
 func TestKernelTableWithoutWritesKeepsAllOtherRules(t *testing.T) {
