@@ -36,3 +36,28 @@ func TestKernelPacketsDoNotLoopBetweenNodes(t *testing.T) {
 		}
 	}
 }
+
+// A node that is becoming a DSR backend has the VIP a moment before its IPVS service is gone, and may send a packet back to the holder.
+func TestKernelClientsRetryWhileTwoNodesBalanceToEachOther(t *testing.T) {
+	netnstest.Require(t)
+	lan := netnstest.NewLAN(t)
+	client := lan.Host("10.0.0.10/24", "fd00::10/64")
+	addresses := [][]string{{"10.0.0.1", "fd00::1"}, {"10.0.0.2", "fd00::2"}}
+	for i, own := range addresses {
+		n := &network{t: t, node: newNode(t, lan.Host(own[0]+"/24", own[1]+"/64"))}
+		for family, other := range addresses[1-i] {
+			n.services = append(n.services, model.VirtualService{
+				Frontend:   model.Frontend{Addr: netip.MustParseAddr(vips[family]), Port: 80, Proto: model.TCP},
+				Scheduling: model.Scheduling{Scheduler: model.Scheduler{Name: "rr"}},
+				Backends:   []model.Backend{{Addr: netip.AddrPortFrom(netip.MustParseAddr(other), 80), Weight: 1, Forwarding: model.Direct}},
+			})
+		}
+		n.apply()
+	}
+	for _, vip := range vips {
+		_, _, err := client.AskBriefly("tcp", "", vip, 80)
+		if failure := net.Error(nil); !errors.As(err, &failure) || !failure.Timeout() {
+			t.Errorf("a client of %s got %v, want a timeout", vip, err)
+		}
+	}
+}
