@@ -62,12 +62,16 @@ func (s serviceView) mustUsePod(node string, p Pod) bool {
 }
 
 // checkHealthyPods wants connections for each sound pod, whatever clients and other pods do.
-func (j *judge) checkHealthyPods(s serviceView, reply Reply) {
+func (j *judge) checkHealthyPods(s serviceView, t *frontendState, reply Reply) {
 	if len(reply.ZeroWeight) == 0 || !s.hasOnlyPodFaults() {
 		return
 	}
 	// A quorum or an edit of the backends may spare sound pods.
 	if s.hasHealthCheck() || j.drainsUntil[s.name] > 0 {
+		return
+	}
+	// When a VIP starts to answer, outside clients avoid the pods whose tunnels are still being tested.
+	if s.usesDSR() && j.now < t.failedAt+second+j.slack {
 		return
 	}
 	for _, p := range j.pods {
