@@ -34,7 +34,9 @@ func (c *Controller) replaceUnworkableDefaults(
 	kernels := facts.kernelsOf(spec.NodeSelector)
 	isBalanced := func(f v1alpha1.Frontend) bool { return contribution.ownsFrontend(f) && !f.IsDelegated() }
 	if cause := facts.whyIPVSFails(addr, kernels, recorded); cause != "" && slices.ContainsFunc(spec.Frontends, isBalanced) {
-		obstacle := c.whyCannotFallBackToServiceProxy(contribution, spec.Frontends, addr, pool, before.IsDelegated())
+		isFallback := func(f v1alpha1.Frontend) bool { return f.Fallback != "" && f.IsDelegated() }
+		hasSwitched := isFallback(before) || slices.ContainsFunc(spec.Frontends, isFallback)
+		obstacle := c.whyCannotFallBackToServiceProxy(contribution, spec.Frontends, addr, pool, hasSwitched)
 		if obstacle == "" {
 			contribution.fallBackToServiceProxy(spec.Frontends, cause)
 			return nil
@@ -84,7 +86,7 @@ func (v vipContribution) fallBackToScheduler(frontends []v1alpha1.Frontend, sche
 }
 
 // whyCannotFallBackToServiceProxy explains what the requester would lose with the forwarding mode ServiceProxy, or
-// returns "". `hasSwitched` is true if it already has that mode as a fallback.
+// returns "". `hasSwitched` is true if a Service on the address already has that mode as a fallback.
 func (c *Controller) whyCannotFallBackToServiceProxy(
 	contribution vipContribution, frontends []v1alpha1.Frontend, addr netip.Addr, pool *v1alpha1.VIPPool, hasSwitched bool,
 ) string {

@@ -139,8 +139,9 @@ func TestServicesOnOneAddressFallBackTogether(t *testing.T) {
 		w.edit("mail", annotated(viprequest.AnnotationScheduler, ""))
 		w.wantBalancing("ServiceProxy/ ServiceProxy/")
 		w.setHeartbeat("n1", inIPVSMode)
-		w.create(service("ssh", "IPv4", key, port(22)))
 		w.create(service("late", "IPv4", key, port(443), scheduled))
+		w.wantBalancing("ServiceProxy/ ServiceProxy/ /lc")
+		w.create(service("ssh", "IPv4", key, port(22)))
 		w.wantBalancing("ServiceProxy/ ServiceProxy/ ServiceProxy/ /lc")
 	})
 }
