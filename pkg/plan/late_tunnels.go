@@ -15,7 +15,8 @@ type lateTunnels struct {
 	// backends are indexes into the backends of the virtual service for outside clients.
 	backends []int
 	// opensSoon is true if a running speaker is about to open one of the tunnels.
-	opensSoon    bool
+	opensSoon bool
+	// awaitedNodes are the nodes for Result.AwaitedTunnels.
 	awaitedNodes []string
 }
 
