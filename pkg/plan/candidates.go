@@ -52,7 +52,8 @@ type NodeInfo struct {
 	Interfaces []model.Interface
 	// Sessions are the node's established BGP sessions.
 	Sessions []model.Peering
-	// InheritedSessions replace Sessions while the node's speaker restarts. Routers with graceful restart still use their routes.
+	// InheritedSessions replace Sessions while the node's speaker restarts or cannot be reached, and routers probably still use
+	// its routes.
 	InheritedSessions []model.Peering
 	// Spare and Inactive apply to large clusters, where only selected nodes take part in the election of VIP holders:
 	//   - Spare is true if the node is no longer selected, but is still in the election. It is the last choice for a
