@@ -73,6 +73,7 @@ func (p *scriptRun) faultCommands() map[string]command {
 		}),
 		"drop":        p.nodeFieldCommand(" STEP", func(n *node, args []string) { n.dropStep = model.ProbeStep(args[0]) }),
 		"skew":        p.nodeFieldCommand(" TIME", func(n *node, args []string) { n.clockSkew = must(time.ParseDuration(args[0])) }),
+		"lag":         p.nodeFieldCommand(" RESOURCE TIME", func(n *node, args []string) { n.watchLags[args[0]] = must(time.ParseDuration(args[1])) }),
 		"lack":        p.kernelFieldCommand(" [SCHEDULER...]", func(n *node, args []string) { n.missingModules = args }),
 		"refuse-ipvs": p.kernelFieldCommand(" [no-longer]", func(n *node, args []string) { n.ipvsRefuses = len(args) == 0 }),
 		"noloop":      p.kernelFieldCommand("", func(n *node, _ []string) { n.noPolicyLoop = true }),

@@ -49,6 +49,8 @@ type node struct {
 	logOffset      int             // see printPhases
 	arpSent        arpMeter
 
+	watchLags map[string]time.Duration // by resource
+
 	backendsHang      bool         // its pods and servers do not answer
 	proxyUsesIPVS     bool         // the node has the device of kube-proxy in ipvs mode
 	noPolicyLoop      bool         // the kernel refuses the devices of the policy loop
@@ -63,7 +65,8 @@ func newNode(w *world, name string) (*node, error) {
 		return nil, fmt.Errorf("node %q: write n1 to n%d", name, maxNodes)
 	}
 	return &node{
-		world: w, costs: map[string]int{}, name: name, number: number, mac: fmt.Sprintf("02:00:00:00:00:%02d", number),
+		world: w, name: name, number: number, mac: fmt.Sprintf("02:00:00:00:00:%02d", number),
+		costs: map[string]int{}, watchLags: map[string]time.Duration{},
 		addresses: []netip.Addr{netip.MustParseAddr(fmt.Sprint("192.0.2.", number)), netip.MustParseAddr(fmt.Sprint("2001:db8::", number))},
 		podNetworks: []netip.Prefix{
 			netip.MustParsePrefix(fmt.Sprintf("10.244.%d.0/24", number)), netip.MustParsePrefix(fmt.Sprintf("fd00:244:%d::/64", number)),

@@ -102,6 +102,9 @@ func (p *process) watch(ctx context.Context, k objectKey, query url.Values) *wat
 		end := emptyObject(k, "", version)
 		end.SetAnnotations(map[string]string{metav1.InitialEventsAnnotationKey: "true"})
 		s.Write(encodeEvent(watch.Bookmark, end))
+		if err := p.delayEvents(ctx, k); err != nil {
+			return s.withError(k, apierrors.NewTimeoutError(err.Error(), 1))
+		}
 	}
 	began := p.store.getCurrentRun()
 	if version > 0 && version < began.version {
@@ -128,7 +131,22 @@ func (p *process) watch(ctx context.Context, k objectKey, query url.Values) *wat
 				}
 			}
 		}
-		return nil
+		if s.Len() == 0 {
+			return nil
+		}
+		return p.delayEvents(ctx, k)
 	}
 	return s
+}
+
+// delayEvents waits for the time by which the watches of a resource lag on the node of the process.
+func (p *process) delayEvents(ctx context.Context, k objectKey) error {
+	var lag time.Duration
+	if p.node != nil {
+		p.locked(func() { lag = p.node.watchLags[k.resource] })
+	}
+	if lag == 0 {
+		return nil
+	}
+	return sleep(ctx, lag)
 }
