@@ -2,7 +2,7 @@
 # authorities. It has no shell.
 # Both stages run on the builder's architecture whatever the image is for, so that nothing is emulated.
 # The base images name their registry, because podman assumes none.
-FROM --platform=$BUILDPLATFORM docker.io/library/golang:1.26-bookworm AS build
+FROM --platform=$BUILDPLATFORM docker.io/library/golang:1.27-bookworm AS build
 ARG TARGETARCH
 ARG VERSION=devel
 WORKDIR /src

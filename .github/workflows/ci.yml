@@ -14,7 +14,7 @@ jobs:
       - uses: actions/setup-go@924ae3a1cded613372ab5595356fb5720e22ba16 # v6.5.0
         with:
           # go.mod names the oldest release of Go that works, not the one with all fixes.
-          go-version: 1.26.x
+          go-version: 1.27.x
           check-latest: true
       - uses: actions/cache@27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5
         with:
@@ -35,7 +35,7 @@ jobs:
       - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
       - uses: actions/setup-go@924ae3a1cded613372ab5595356fb5720e22ba16 # v6.5.0
         with:
-          go-version: 1.26.x
+          go-version: 1.27.x
           check-latest: true
       - run: sudo modprobe -a ip_vs ip_vs_mh
       - run: make e2e-kind

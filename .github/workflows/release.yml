@@ -38,7 +38,7 @@ jobs:
       VERSION: ${{ github.ref_name }}
       GH_TOKEN: ${{ github.token }}
       # go run builds cosign, so this version must not need a newer Go than go-version below.
-      COSIGN: github.com/sigstore/cosign/v3/cmd/cosign@v3.1.3
+      COSIGN: github.com/sigstore/cosign/v3/cmd/cosign@v3.1.7
     steps:
       - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
         with:
@@ -46,7 +46,7 @@ jobs:
       - uses: actions/setup-go@924ae3a1cded613372ab5595356fb5720e22ba16 # v6.5.0
         with:
           # go.mod names the oldest release of Go that works, not the one with all fixes.
-          go-version: 1.26.x
+          go-version: 1.27.x
           check-latest: true
       - name: Log in to the registry
         run: |

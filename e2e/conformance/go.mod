@@ -1,6 +1,6 @@
 module github.com/fairlead/fairlead/e2e/conformance
 
-go 1.26.0
+go 1.27.0
 
 // Kubernetes requires its own staging modules at v0.0.0: each is replaced by the release that belongs to it.
 replace (

@@ -5,7 +5,7 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 module=github.com/fairlead/fairlead
 controller_gen=sigs.k8s.io/controller-tools/cmd/controller-gen@v0.23.0
-code_generator=v0.37.2
+code_generator=v0.38.0
 header=pkg/generated/header.txt
 gen() { local name=$1; shift; go run "k8s.io/code-generator/cmd/$name@$code_generator" --go-header-file "$header" "$@"; }
 

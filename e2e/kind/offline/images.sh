@@ -44,7 +44,7 @@ has debian:bookworm-slim ||
   mmdebstrap --variant=minbase --dpkgopt='path-exclude=/usr/share/doc/*' \
     --dpkgopt='path-exclude=/usr/share/locale/*' --dpkgopt='path-exclude=/usr/share/man/*' \
     bookworm - | docker import - debian:bookworm-slim >&2
-has golang:1.26-bookworm || build -t golang:1.26-bookworm -f - / <<END
+has golang:1.27-bookworm || build -t golang:1.27-bookworm -f - / <<END
 FROM debian:bookworm-slim
 COPY $(go env GOROOT) /usr/local/go
 COPY etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/

@@ -8,13 +8,13 @@ import (
 
 // Interface provides access to all the informers in this group version.
 type Interface interface {
-	// BGPPeers returns a BGPPeerInformer.
+	// BGPPeers returns a TypedBGPPeerInformer.
 	BGPPeers() TypedBGPPeerInformer
-	// NodeQueries returns a NodeQueryInformer.
+	// NodeQueries returns a TypedNodeQueryInformer.
 	NodeQueries() TypedNodeQueryInformer
-	// VIPs returns a VIPInformer.
+	// VIPs returns a TypedVIPInformer.
 	VIPs() TypedVIPInformer
-	// VIPPools returns a VIPPoolInformer.
+	// VIPPools returns a TypedVIPPoolInformer.
 	VIPPools() TypedVIPPoolInformer
 }
 

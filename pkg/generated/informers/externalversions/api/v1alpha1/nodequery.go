@@ -99,7 +99,7 @@ func NewNodeQueryInformerWithOptions(client versioned.Interface, options interna
 // Always prefer using an informer factory to get a shared informer instead of getting an independent
 // one. This reduces memory footprint and number of connections to the server.
 func NewTypedNodeQueryInformerWithOptions(client versioned.Interface, options internalinterfaces.InformerOptions) NodeQueryIndexInformer {
-	gvr := schema.GroupVersionResource{Group: "fairlead.dev", Version: "v1alpha1", Resource: "nodequerys"}
+	gvr := schema.GroupVersionResource{Group: "fairlead.dev", Version: "v1alpha1", Resource: "nodequeries"}
 	identifier := options.InformerName.WithResource(gvr)
 	tweakListOptions := options.TweakListOptions
 	return cache.NewTypedSharedIndexInformer[*pkgapiv1alpha1.NodeQuery](cache.NewSharedIndexInformerWithOptions(

@@ -26,6 +26,7 @@ type BGPPeerInterface interface {
 	// Add a +genclient:noStatus comment above the type to avoid generating UpdateStatus().
 	UpdateStatus(ctx context.Context, bGPPeer *apiv1alpha1.BGPPeer, opts v1.UpdateOptions) (*apiv1alpha1.BGPPeer, error)
 	Delete(ctx context.Context, name string, opts v1.DeleteOptions) error
+	DeleteWithResult(ctx context.Context, name string, opts v1.DeleteOptions) (v1.APIResult, error)
 	DeleteCollection(ctx context.Context, opts v1.DeleteOptions, listOpts v1.ListOptions) error
 	Get(ctx context.Context, name string, opts v1.GetOptions) (*apiv1alpha1.BGPPeer, error)
 	List(ctx context.Context, opts v1.ListOptions) (*apiv1alpha1.BGPPeerList, error)

@@ -26,6 +26,7 @@ type VIPPoolInterface interface {
 	// Add a +genclient:noStatus comment above the type to avoid generating UpdateStatus().
 	UpdateStatus(ctx context.Context, vIPPool *apiv1alpha1.VIPPool, opts v1.UpdateOptions) (*apiv1alpha1.VIPPool, error)
 	Delete(ctx context.Context, name string, opts v1.DeleteOptions) error
+	DeleteWithResult(ctx context.Context, name string, opts v1.DeleteOptions) (v1.APIResult, error)
 	DeleteCollection(ctx context.Context, opts v1.DeleteOptions, listOpts v1.ListOptions) error
 	Get(ctx context.Context, name string, opts v1.GetOptions) (*apiv1alpha1.VIPPool, error)
 	List(ctx context.Context, opts v1.ListOptions) (*apiv1alpha1.VIPPoolList, error)
