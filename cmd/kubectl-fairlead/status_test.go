@@ -11,7 +11,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	clienttesting "k8s.io/client-go/testing"
 
@@ -63,8 +62,8 @@ func TestAllCommandsNameTheClassOfAPendingService(t *testing.T) {
 	for _, args := range [][]string{{"why", "shop/stray"}, {"test", "shop/stray"}, {"status"}} {
 		f := newFakeCluster()
 		if err := f.core.Tracker().Add(&corev1.Service{
-			ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "stray"},
-			Spec:       corev1.ServiceSpec{Type: corev1.ServiceTypeLoadBalancer, LoadBalancerClass: new("metallb")},
+			Namespace: "shop", Name: "stray",
+			Spec: corev1.ServiceSpec{Type: corev1.ServiceTypeLoadBalancer, LoadBalancerClass: new("metallb")},
 		}); err != nil {
 			t.Fatal(err)
 		}

@@ -46,8 +46,8 @@ func TestWhyForAllServicesIncludesThoseWithoutAVIP(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			f := newHealthyCluster(t)
 			for _, service := range []*corev1.Service{
-				{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "new"}, Spec: test.spec},
-				{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"}, Spec: corev1.ServiceSpec{Type: corev1.ServiceTypeLoadBalancer}},
+				{Namespace: "shop", Name: "new", Spec: test.spec},
+				{Namespace: "shop", Name: "web", Spec: corev1.ServiceSpec{Type: corev1.ServiceTypeLoadBalancer}},
 			} {
 				if err := f.core.Tracker().Add(service); err != nil {
 					t.Fatal(err)

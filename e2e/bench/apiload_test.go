@@ -108,7 +108,7 @@ type apiLoad struct {
 func (l *apiLoad) start(s *scenario.Scenario, start func(*apiLoad)) {
 	ctx := context.Background()
 	made, err := s.Core.CoreV1().Namespaces().Create(ctx, &corev1.Namespace{
-		ObjectMeta: metav1.ObjectMeta{GenerateName: "api-load-"},
+		GenerateName: "api-load-",
 	}, metav1.CreateOptions{})
 	must(l.B, err)
 	l.namespace = made.Name

@@ -55,7 +55,7 @@ func BenchmarkBesideIPTables(b *testing.B) {
 func (c *packetbed) addClusterIP(ctx context.Context, number int) error {
 	name := fmt.Sprint("other-", number)
 	_, err := c.Core.DiscoveryV1().EndpointSlices(scenario.Namespace).Create(ctx, &discoveryv1.EndpointSlice{
-		ObjectMeta:  metav1.ObjectMeta{Name: name, Labels: map[string]string{discoveryv1.LabelServiceName: name}},
+		Name: name, Labels: map[string]string{discoveryv1.LabelServiceName: name},
 		AddressType: discoveryv1.AddressTypeIPv4,
 		Ports:       []discoveryv1.EndpointPort{{Port: new(int32(portClosed))}},
 		Endpoints:   []discoveryv1.Endpoint{{Addresses: []string{c.ends[farPod][ipv4].String()}}},
@@ -64,7 +64,7 @@ func (c *packetbed) addClusterIP(ctx context.Context, number int) error {
 		return err
 	}
 	_, err = c.Core.CoreV1().Services(scenario.Namespace).Create(ctx, &corev1.Service{
-		ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: corev1.ServiceSpec{Ports: []corev1.ServicePort{{Port: portClosed}}},
+		Name: name, Spec: corev1.ServiceSpec{Ports: []corev1.ServicePort{{Port: portClosed}}},
 	}, metav1.CreateOptions{})
 	return err
 }

@@ -113,7 +113,7 @@ func tuneMemberlist(b *testing.B, s *scenario.Scenario, failoverTimeout time.Dur
 	})
 	must(b, err)
 	_, err = s.Core.CoreV1().ConfigMaps(metalLBNamespace).Create(b.Context(), &corev1.ConfigMap{
-		ObjectMeta: metav1.ObjectMeta{Name: "metallb-memberlist-config"}, Data: map[string]string{"config.json": string(text)},
+		Name: "metallb-memberlist-config", Data: map[string]string{"config.json": string(text)},
 	}, metav1.CreateOptions{})
 	must(b, err)
 }

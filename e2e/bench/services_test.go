@@ -111,7 +111,7 @@ func serviceName(number int) string { return fmt.Sprint(servicesPool, "-", numbe
 // createSlice writes the EndpointSlice of a Service, because the controller of Kubernetes writes only 20 a second.
 func createSlice(ctx context.Context, s *scenario.Scenario, name string, endpoint discoveryv1.Endpoint) error {
 	_, err := s.Core.DiscoveryV1().EndpointSlices(scenario.Namespace).Create(ctx, &discoveryv1.EndpointSlice{
-		ObjectMeta:  metav1.ObjectMeta{Name: name, Labels: map[string]string{discoveryv1.LabelServiceName: name}},
+		Name: name, Labels: map[string]string{discoveryv1.LabelServiceName: name},
 		AddressType: discoveryv1.AddressTypeIPv4,
 		Ports:       []discoveryv1.EndpointPort{{Name: new("http"), Port: new(int32(failoverPort))}},
 		Endpoints:   []discoveryv1.Endpoint{endpoint},

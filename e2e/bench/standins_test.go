@@ -58,11 +58,11 @@ func zone(i int) string { return fmt.Sprint("zone-", i%3) }
 func (i standIn) node() *corev1.Node {
 	pods := i.pod(0).String() + "/28"
 	node := &corev1.Node{
-		ObjectMeta: metav1.ObjectMeta{Name: i.String(), Labels: map[string]string{
+		Name: i.String(), Labels: map[string]string{
 			corev1.LabelHostname: i.String(), corev1.LabelTopologyZone: zone(int(i)), corev1.LabelInstanceTypeStable: "large",
 			corev1.LabelOSStable: "linux", corev1.LabelArchStable: "amd64", "beta.kubernetes.io/os": "linux",
 			"beta.kubernetes.io/arch": "amd64", "node-role.kubernetes.io/worker": "",
-		}},
+		},
 		Spec: corev1.NodeSpec{PodCIDR: pods, PodCIDRs: []string{pods}},
 		Status: corev1.NodeStatus{Addresses: []corev1.NodeAddress{
 			{Type: corev1.NodeInternalIP, Address: i.address().String()}, {Type: corev1.NodeHostName, Address: i.String()},
@@ -98,10 +98,9 @@ func (i standIn) heartbeat(resting *coordinationv1.Lease, tunnels bool) (*coordi
 		info["ends"] = []netip.Addr{i.address()}
 	}
 	text, err := json.Marshal(info)
-	return &coordinationv1.Lease{Spec: resting.Spec, ObjectMeta: metav1.ObjectMeta{
+	return &coordinationv1.Lease{Spec: resting.Spec,
 		Name: election.HeartbeatName(i.String()), Labels: resting.Labels,
-		Annotations: map[string]string{annotationSpeaker: string(text)},
-	}}, err
+		Annotations: map[string]string{annotationSpeaker: string(text)}}, err
 }
 
 // start runs the speaker of a stand-in until the benchmark ends.
@@ -155,9 +154,9 @@ func playKubelets(b *testing.B, s *scenario.Scenario, standIns int) {
 func createFiller(ctx context.Context, s *scenario.Scenario, pool string, number, standIns int) error {
 	name := fmt.Sprint("filler-", number)
 	slice := &discoveryv1.EndpointSlice{
-		ObjectMeta: metav1.ObjectMeta{Name: name + "-x7k2p", Labels: map[string]string{
+		Name: name + "-x7k2p", Labels: map[string]string{
 			discoveryv1.LabelServiceName: name, discoveryv1.LabelManagedBy: "bench", "app": name,
-		}},
+		},
 		AddressType: discoveryv1.AddressTypeIPv4,
 		Ports:       []discoveryv1.EndpointPort{{Name: new("http"), Port: new(int32(8080))}},
 	}

@@ -162,11 +162,9 @@ func (c *testbed) addEndpoints(
 	ctx context.Context, service *corev1.Service, of corev1.IPFamily,
 ) error {
 	slice := &discoveryv1.EndpointSlice{
-		ObjectMeta: metav1.ObjectMeta{
-			Name: service.Name + "-" + strings.ToLower(string(of)), Namespace: service.Namespace,
-			Labels: map[string]string{
-				discoveryv1.LabelServiceName: service.Name, discoveryv1.LabelManagedBy: "bench",
-			},
+		Name: service.Name + "-" + strings.ToLower(string(of)), Namespace: service.Namespace,
+		Labels: map[string]string{
+			discoveryv1.LabelServiceName: service.Name, discoveryv1.LabelManagedBy: "bench",
 		},
 		AddressType: discoveryv1.AddressType(of),
 	}

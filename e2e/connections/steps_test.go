@@ -139,7 +139,7 @@ func (r *run) addHostPod(node string) {
 	r.t.Helper()
 	r.serve(node)
 	_, err := r.Core.CoreV1().Pods(scenario.Namespace).Create(r.ctx, &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Name: "host-" + node, Labels: map[string]string{"app": "host"}},
+		Name: "host-" + node, Labels: map[string]string{"app": "host"},
 		Spec: corev1.PodSpec{
 			NodeName: node, HostNetwork: true, AutomountServiceAccountToken: new(false), Containers: []corev1.Container{{Name: "server", Image: "lab"}},
 		},

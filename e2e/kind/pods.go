@@ -100,16 +100,15 @@ func newPod(pod cluster.Pod, listens []serve.Listen) *corev1.Pod {
 		})
 	}
 	return &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Name: pod.Name, Namespace: pod.Namespace, Labels: pod.Labels},
+		Name: pod.Name, Namespace: pod.Namespace, Labels: pod.Labels,
 		Spec: corev1.PodSpec{
 			NodeName: pod.Node, AutomountServiceAccountToken: new(bool),
 			Containers:                    []corev1.Container{container},
 			ReadinessGates:                []corev1.PodReadinessGate{{ConditionType: readyGate}},
 			TerminationGracePeriodSeconds: new(int64(terminationGrace)),
 			Tolerations:                   []corev1.Toleration{{Operator: corev1.TolerationOpExists}},
-			Volumes: []corev1.Volume{{Name: "program", VolumeSource: corev1.VolumeSource{
-				HostPath: &corev1.HostPathVolumeSource{Path: program},
-			}}},
+			Volumes: []corev1.Volume{{Name: "program",
+				HostPath: &corev1.HostPathVolumeSource{Path: program}}},
 		},
 	}
 }

@@ -33,7 +33,7 @@ func (s *Scenario) CreateBGPPoolAndPeer(t testing.TB, change func(*v1alpha1.BGPP
 // CreateBGPPeer creates a BGPPeer that ends with the test.
 func (s *Scenario) CreateBGPPeer(t testing.TB, name string, change func(*v1alpha1.BGPPeerSpec)) {
 	t.Helper()
-	peer := &v1alpha1.BGPPeer{ObjectMeta: metav1.ObjectMeta{Name: name}}
+	peer := &v1alpha1.BGPPeer{Name: name}
 	peer.Spec.LocalASN = nodeASN
 	change(&peer.Spec)
 	peers := s.Fairlead.FairleadV1alpha1().BGPPeers()

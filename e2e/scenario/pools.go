@@ -22,7 +22,7 @@ func (s *Scenario) CreatePool(
 }
 
 func newPool(name string, addresses []string) *v1alpha1.VIPPool {
-	pool := &v1alpha1.VIPPool{ObjectMeta: metav1.ObjectMeta{Name: name}}
+	pool := &v1alpha1.VIPPool{Name: name}
 	pool.Spec.ReuseDelaySeconds = new(int32) // see Gone
 	for _, text := range addresses {
 		pool.Spec.Addresses = append(pool.Spec.Addresses, v1alpha1.AddressRange(text))

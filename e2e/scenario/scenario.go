@@ -89,7 +89,7 @@ func Until(ctx context.Context, check func() error) (err error) {
 func Service(name string, change ...func(*corev1.Service)) *corev1.Service {
 	policy := corev1.IPFamilyPolicyPreferDualStack
 	service := &corev1.Service{
-		ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: Namespace},
+		Name: name, Namespace: Namespace,
 		Spec: corev1.ServiceSpec{
 			Type:           corev1.ServiceTypeLoadBalancer,
 			IPFamilyPolicy: &policy,

@@ -44,9 +44,9 @@ func (s *Scenario) NewSite(t testing.TB, name string) *Site {
 	Must(t, err)
 	endpoints, port := s.Core.DiscoveryV1().EndpointSlices(Namespace), int32(8080)
 	_, err = endpoints.Create(ctx, &discoveryv1.EndpointSlice{
-		ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{
+		Name: name, Labels: map[string]string{
 			discoveryv1.LabelServiceName: name, discoveryv1.LabelManagedBy: "e2e",
-		}},
+		},
 		AddressType: discoveryv1.AddressTypeIPv4,
 		Ports:       []discoveryv1.EndpointPort{{Name: &outside.Name, Port: &port}},
 		Endpoints:   []discoveryv1.Endpoint{{Addresses: []string{s.HostAddress(t, "router", true).String()}}},

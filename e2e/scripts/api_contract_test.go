@@ -77,7 +77,7 @@ var contracts = map[string]func(contractTest){
 		defer c.setFull(false)
 		_, err := c.write(c.initialLease, "b")
 		c.expect(isFull(err), err)
-		_, err = c.leases.Create(c.Context(), &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: c.initialLease.Name}}, metav1.CreateOptions{})
+		_, err = c.leases.Create(c.Context(), &coordinationv1.Lease{Name: c.initialLease.Name}, metav1.CreateOptions{})
 		c.expect(isFull(err), err)
 		_, err = c.write(c.initialLease, "a")
 		c.expect(err == nil, err)
@@ -99,7 +99,7 @@ var contracts = map[string]func(contractTest){
 
 func checkContract(t *testing.T, name string, client kubernetes.Interface, setFull func(bool)) {
 	c := contractTest{T: t, leases: client.CoordinationV1().Leases("default"), setFull: setFull}
-	lease := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"state": "a"}}}
+	lease := &coordinationv1.Lease{Name: name, Labels: map[string]string{"state": "a"}}
 	c.initialLease = must(c.leases.Create(t.Context(), lease, metav1.CreateOptions{}))
 	contracts[name](c)
 }

@@ -137,8 +137,8 @@ func (tr *troubleRun) storeVIPEvents() {
 			continue
 		}
 		mustSucceed(tr.createOrMerge(must(json.Marshal(corev1.Event{
-			TypeMeta:       metav1.TypeMeta{APIVersion: "v1", Kind: "Event"},
-			ObjectMeta:     metav1.ObjectMeta{Namespace: "default", Name: fmt.Sprint("event-", i)},
+			APIVersion: "v1", Kind: "Event",
+			Namespace: "default", Name: fmt.Sprint("event-", i),
 			InvolvedObject: corev1.ObjectReference{Kind: "VIP", Name: match[1]},
 			Type:           match[2], Reason: match[3], Message: match[4], LastTimestamp: metav1.Now(),
 		}))))

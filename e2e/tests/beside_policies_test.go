@@ -68,7 +68,7 @@ func (w *site) allowOnlyNetworks(t *testing.T, networks ...string) {
 	}
 	policies := w.Core.NetworkingV1().NetworkPolicies(scenario.Namespace)
 	_, err := policies.Create(t.Context(), &networkingv1.NetworkPolicy{
-		ObjectMeta: metav1.ObjectMeta{Name: "site"},
+		Name: "site",
 		Spec: networkingv1.NetworkPolicySpec{
 			PodSelector: metav1.LabelSelector{MatchLabels: map[string]string{"app": "site"}},
 			Ingress:     []networkingv1.NetworkPolicyIngressRule{{From: from}},

@@ -127,7 +127,7 @@ func TestAnASNumberOutOfRangeIsRefused(t *testing.T) {
 	for asn, want := range map[v1alpha1.ASN]string{
 		0: "greater than or equal to 1", 65535: "are reserved", 1 << 32: "less than or equal to 4294967294",
 	} {
-		peer := &v1alpha1.BGPPeer{ObjectMeta: metav1.ObjectMeta{Name: "refused"}}
+		peer := &v1alpha1.BGPPeer{Name: "refused"}
 		peer.Spec.LocalASN = asn
 		_, err := s.Fairlead.FairleadV1alpha1().BGPPeers().Create(ctx, peer, metav1.CreateOptions{})
 		if err == nil || !strings.Contains(err.Error(), "spec.localASN") || !strings.Contains(err.Error(), want) {

@@ -38,7 +38,7 @@ func TestARouterWithAPassword(t *testing.T) {
 
 	secrets := s.Core.CoreV1().Secrets(scenario.SystemNamespace)
 	secret := &corev1.Secret{
-		ObjectMeta: metav1.ObjectMeta{Name: kube.BGPSecret}, StringData: map[string]string{"fabric": "right\n"},
+		Name: kube.BGPSecret, StringData: map[string]string{"fabric": "right\n"},
 	}
 	_, err := secrets.Create(ctx, secret, metav1.CreateOptions{})
 	must(t, err)

@@ -33,7 +33,7 @@ func writeAddressMap(
 	ctx := t.Context()
 	maps := s.Core.CoreV1().ConfigMaps(scenario.SystemNamespace)
 	object := &corev1.ConfigMap{
-		ObjectMeta: metav1.ObjectMeta{Name: name, Labels: labels}, Data: data,
+		Name: name, Labels: labels, Data: data,
 	}
 	if _, err := maps.Update(ctx, object, metav1.UpdateOptions{}); err == nil {
 		return

@@ -51,8 +51,8 @@ func TestANodeKeepsItsAddresses(t *testing.T) {
 	for _, addr := range own {
 		name := viprequest.VIPName(addr)
 		_, err := vips.Create(ctx, &v1alpha1.VIP{
-			ObjectMeta: metav1.ObjectMeta{Name: name},
-			Spec:       v1alpha1.VIPSpec{Address: addr.String()},
+			Name: name,
+			Spec: v1alpha1.VIPSpec{Address: addr.String()},
 		}, metav1.CreateOptions{})
 		must(t, err)
 		wantVIP(t, s, name, v1alpha1.VIPHeld, "False NodeAddress", node)

@@ -96,7 +96,7 @@ func TestOnCallSpeakersAnswerOnlyForTheirNodes(t *testing.T) {
 		speaker, err := versioned.NewForConfig(config)
 		must(t, err)
 		must(t, scenario.Until(ctx, func() error { // the API server needs a moment for a new policy
-			query, err := queries.Create(ctx, &v1alpha1.NodeQuery{ObjectMeta: metav1.ObjectMeta{GenerateName: "policy-"},
+			query, err := queries.Create(ctx, &v1alpha1.NodeQuery{GenerateName: "policy-",
 				Spec: v1alpha1.NodeQuerySpec{Node: "asked", Topic: "Test"}}, metav1.CreateOptions{})
 			if err != nil {
 				return err

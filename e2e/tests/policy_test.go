@@ -11,7 +11,6 @@ import (
 	"k8s.io/client-go/kubernetes"
 	coordination "k8s.io/client-go/kubernetes/typed/coordination/v1"
 	"k8s.io/client-go/rest"
-	"k8s.io/utils/ptr"
 
 	"github.com/fairlead/fairlead/e2e/scenario"
 	"github.com/fairlead/fairlead/pkg/election"
@@ -65,11 +64,11 @@ func leaseWrites(node, other string) map[string]leaseWrite {
 		},
 		"a speaker takes the heartbeat of another node": {election.HeartbeatName(other),
 			func(lease *coordinationv1.Lease) {
-				lease.Spec.HolderIdentity = ptr.To(node + "/stolen")
+				lease.Spec.HolderIdentity = new(node + "/stolen")
 			}, false},
 		"a speaker gives its heartbeat to another node": {election.HeartbeatName(node),
 			func(lease *coordinationv1.Lease) {
-				lease.Spec.HolderIdentity = ptr.To(other + "/stolen")
+				lease.Spec.HolderIdentity = new(other + "/stolen")
 			}, false},
 		"a speaker revokes the epoch of another node": {election.HeartbeatName(other),
 			func(lease *coordinationv1.Lease) {
@@ -122,7 +121,7 @@ func TestASpeakerTokenIsLimitedToItsNode(t *testing.T) {
 		})
 	}
 	claim := &coordinationv1.Lease{
-		ObjectMeta: metav1.ObjectMeta{Name: election.HolderLeaseName("stolen")},
+		Name: election.HolderLeaseName("stolen"),
 	}
 	for author, allowed := range map[string]bool{node: true, other: false} {
 		metav1.SetMetaDataAnnotation(&claim.ObjectMeta, "fairlead.dev/written-by", author+"/epoch")
@@ -133,4 +132,4 @@ func TestASpeakerTokenIsLimitedToItsNode(t *testing.T) {
 	}
 }
 
-func renew(lease *coordinationv1.Lease) { lease.Spec.RenewTime = ptr.To(metav1.NowMicro()) }
+func renew(lease *coordinationv1.Lease) { lease.Spec.RenewTime = new(metav1.NowMicro()) }

@@ -192,7 +192,7 @@ func TestAReservationKeepsAnAddressBetweenServices(t *testing.T) {
 	s, ctx := connect(t)
 	s.TemporaryPool(t)
 	vips := s.Fairlead.FairleadV1alpha1().VIPs()
-	_, err := vips.Create(ctx, &v1alpha1.VIP{ObjectMeta: metav1.ObjectMeta{Name: "shop"}},
+	_, err := vips.Create(ctx, &v1alpha1.VIP{Name: "shop"},
 		metav1.CreateOptions{})
 	must(t, err)
 	addr := netip.MustParseAddr(wantVIP(t, s, "shop", v1alpha1.VIPBound,
@@ -213,7 +213,7 @@ func TestAReservationKeepsAnAddressBetweenServices(t *testing.T) {
 		"10.87.112.1": "10.87.112.2", "fd87-0000-0000-0000-0000-0000-0112-0001": "",
 	} {
 		object := &v1alpha1.VIP{
-			ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.VIPSpec{Address: address},
+			Name: name, Spec: v1alpha1.VIPSpec{Address: address},
 		}
 		if _, err := vips.Create(ctx, object, metav1.CreateOptions{}); err == nil ||
 			!strings.Contains(err.Error(), "named after an address") {

@@ -207,7 +207,7 @@ func (p *proxyProtocolSite) testConfigMapV1(t *testing.T) {
 		service.Spec.Ports[0].TargetPort = intstr.FromInt32(scenario.ProxyProtocolPort)
 	}))
 	must(t, err)
-	_, err = maps.Create(ctx, &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: "fairlead-vips"}, Data: map[string]string{
+	_, err = maps.Create(ctx, &corev1.ConfigMap{Name: "fairlead-vips", Data: map[string]string{
 		viprequest.VIPName(vips[0]): "default/mapped:PROXY", viprequest.VIPName(vips[1]): "default/mapped:PROXY",
 	}}, metav1.CreateOptions{})
 	must(t, err)

@@ -47,9 +47,9 @@ func (c *Controller) createVIPOrAddRequester(
 	var err error
 	switch {
 	case !exists:
-		vip := &v1alpha1.VIP{ObjectMeta: metav1.ObjectMeta{
+		vip := &v1alpha1.VIP{
 			Name: name, Labels: map[string]string{v1alpha1.LabelManagedBy: v1alpha1.ManagedBy},
-		}}
+		}
 		vip.Spec.Pool = allocation.Pool
 		vip.Spec, _ = c.desiredVIPSpec(contribution, vip, allocation.Address)
 		contribution.recordLines(vip)

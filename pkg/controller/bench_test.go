@@ -70,8 +70,8 @@ func newBench(tb testing.TB) *bench {
 	}
 	b.Controller, b.services = c, c.coreInformers.Core().V1().Services().Informer().GetIndexer()
 	b.allocator.SetPools([]*v1alpha1.VIPPool{{
-		ObjectMeta: metav1.ObjectMeta{Name: "a"},
-		Spec:       v1alpha1.VIPPoolSpec{Addresses: []v1alpha1.AddressRange{"10.0.0.0/8"}},
+		Name: "a",
+		Spec: v1alpha1.VIPPoolSpec{Addresses: []v1alpha1.AddressRange{"10.0.0.0/8"}},
 	}})
 	return b
 }
@@ -87,8 +87,8 @@ func (b *bench) addAllocatedService(name string, addr netip.Addr) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	vip := &v1alpha1.VIP{ObjectMeta: metav1.ObjectMeta{Name: viprequest.VIPName(addr), UID: types.UID(addr.String()),
-		Labels: map[string]string{v1alpha1.LabelManagedBy: v1alpha1.ManagedBy}}}
+	vip := &v1alpha1.VIP{Name: viprequest.VIPName(addr), UID: types.UID(addr.String()),
+		Labels: map[string]string{v1alpha1.LabelManagedBy: v1alpha1.ManagedBy}}
 	vip.Spec, _ = b.desiredVIPSpec(vipContributionOfService(request, &ipam.Request{Requester: ipam.Service(serviceKey(svc))}), vip, addr)
 	svc.Status.LoadBalancer.Ingress = b.ingressForVIPs(svc, []*v1alpha1.VIP{vip})
 	_ = b.services.Add(svc)

@@ -173,7 +173,7 @@ func TestControllerSkipsAnAddressTakenByAnotherController(t *testing.T) {
 				w.mu.Lock()
 				w.before = nil
 				w.mu.Unlock()
-				vip := &v1alpha1.VIP{ObjectMeta: metav1.ObjectMeta{Name: "192.0.2.0", UID: "theirs", ResourceVersion: "1"},
+				vip := &v1alpha1.VIP{Name: "192.0.2.0", UID: "theirs", ResourceVersion: "1",
 					Spec: v1alpha1.VIPSpec{Address: "192.0.2.0"}} // without a Service or an owner
 				if err := w.fairlead.Tracker().Add(vip); err != nil { // use the tracker, because the running Create holds the clientset's lock
 					t.Error(err)

@@ -22,7 +22,7 @@ func withConfigMapSource(c *Config) {
 // setConfigMap makes or replaces ConfigMap kube-system/vips; its entries are keys and values in turn.
 func (w *world) setConfigMap(entries ...string) {
 	w.Helper()
-	cm := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "kube-system", Name: "vips"}, Data: map[string]string{}}
+	cm := &corev1.ConfigMap{Namespace: "kube-system", Name: "vips", Data: map[string]string{}}
 	for i := 0; i < len(entries); i += 2 {
 		cm.Data[entries[i]] = entries[i+1]
 	}
@@ -218,7 +218,7 @@ func TestStaleControllerCannotMapTheAddressOfAService(t *testing.T) {
 			w.mu.Lock()
 			w.before = nil
 			w.mu.Unlock()
-			vip := &v1alpha1.VIP{ObjectMeta: metav1.ObjectMeta{Name: "192.0.2.0", UID: "theirs", ResourceVersion: "1"}}
+			vip := &v1alpha1.VIP{Name: "192.0.2.0", UID: "theirs", ResourceVersion: "1"}
 			vip.Spec.Address = "192.0.2.0"
 			vip.Spec.Owners = []v1alpha1.Owner{{Kind: v1alpha1.OwnerConfigMap, Namespace: "kube-system", Name: "vips"}}
 			vip.Spec.Frontends = []v1alpha1.Frontend{{Port: 80, Protocol: corev1.ProtocolTCP, Service: v1alpha1.ServiceReference{Namespace: "default", Name: "web"}}}
@@ -247,7 +247,7 @@ func TestLabelSelectorSelectsConfigMaps(t *testing.T) {
 			c.ConfigMaps = []ConfigMapSource{{Namespace: "fairlead-system", Selector: labels.SelectorFromSet(labels.Set{"vips": "yes"})}}
 		})
 		cm := func(name, label, addr string) *corev1.ConfigMap {
-			return &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "fairlead-system", Name: name, Labels: map[string]string{"vips": label}},
+			return &corev1.ConfigMap{Namespace: "fairlead-system", Name: name, Labels: map[string]string{"vips": label},
 				Data: map[string]string{addr: "default/nginx"}}
 		}
 		for _, object := range []*corev1.ConfigMap{cm("a", "yes", "203.0.113.1"), cm("b", "yes", "203.0.113.2"), cm("c", "no", "203.0.113.3")} {

@@ -98,7 +98,7 @@ func TestServiceGetsAnAddressAfterItsNamespaceIsLabelled(t *testing.T) {
 		w.start()
 		w.create(service("web", "IPv4"))
 		w.wantEvent("AllocationFailed", "spec.autoAssign")
-		ns := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "default", Labels: map[string]string{"tier": "edge"}}}
+		ns := &corev1.Namespace{Name: "default", Labels: map[string]string{"tier": "edge"}}
 		if _, err := w.core.CoreV1().Namespaces().Update(w.ctx, ns, metav1.UpdateOptions{}); err != nil {
 			t.Fatal(err)
 		}

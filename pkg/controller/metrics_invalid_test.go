@@ -21,7 +21,7 @@ func TestMetricsNameInvalidPoolsAndBGPPeers(t *testing.T) {
 		"invalid":  {{Type: v1alpha1.PoolReady, Reason: v1alpha1.PoolReasonInvalid}},
 		"retired":  {{Type: v1alpha1.PoolReady, Reason: v1alpha1.PoolReasonInvalid}},
 	} {
-		pool := &v1alpha1.VIPPool{ObjectMeta: metav1.ObjectMeta{Name: name}, Status: v1alpha1.VIPPoolStatus{Conditions: conditions}}
+		pool := &v1alpha1.VIPPool{Name: name, Status: v1alpha1.VIPPoolStatus{Conditions: conditions}}
 		switch name {
 		case "invalid":
 			pool.Spec.Addresses = []v1alpha1.AddressRange{"192.0.2.1/28"}
@@ -39,7 +39,7 @@ func TestMetricsNameInvalidPoolsAndBGPPeers(t *testing.T) {
 		"routers":  {Addresses: []v1alpha1.RouterAddress{"192.0.2.1", "fd00:::1", "fd00:::2"}},
 		"source":   {SourceAddress: "fd00:::1"},
 	} {
-		if err := peers.Add(&v1alpha1.BGPPeer{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: spec}); err != nil {
+		if err := peers.Add(&v1alpha1.BGPPeer{Name: name, Spec: spec}); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -133,7 +133,7 @@ func TestServiceFollowsTheLabelOfItsNamespace(t *testing.T) {
 		w.wantCondition("web", "False", "Waiting for the labels of the new namespace default")
 		w.createNamespace("default", map[string]string{"zone": "public"})
 		w.wantIngress("web", "203.0.113.0")
-		ns := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "default", Labels: map[string]string{"zone": "private"}}}
+		ns := &corev1.Namespace{Name: "default", Labels: map[string]string{"zone": "private"}}
 		if _, err := w.core.CoreV1().Namespaces().Update(w.ctx, ns, metav1.UpdateOptions{}); err != nil {
 			t.Fatal(err)
 		}

@@ -17,7 +17,7 @@ import (
 
 func (w *world) createVIP(name string, spec v1alpha1.VIPSpec) {
 	w.Helper()
-	object := &v1alpha1.VIP{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: spec}
+	object := &v1alpha1.VIP{Name: name, Spec: spec}
 	if _, err := w.fairlead.FairleadV1alpha1().VIPs().Create(w.ctx, object, metav1.CreateOptions{}); err != nil {
 		w.Fatal(err)
 	}

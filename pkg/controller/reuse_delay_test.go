@@ -152,7 +152,7 @@ func TestReservationServesOnlyItsNamespace(t *testing.T) {
 		w.createPool("a", time.Hour, "192.0.2.0/29")
 		w.start()
 		reserve := func(name, address string) {
-			vip := &v1alpha1.VIP{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.VIPSpec{Address: address, Namespace: "bank"}}
+			vip := &v1alpha1.VIP{Name: name, Spec: v1alpha1.VIPSpec{Address: address, Namespace: "bank"}}
 			if _, err := w.fairlead.FairleadV1alpha1().VIPs().Create(w.ctx, vip, metav1.CreateOptions{}); err != nil {
 				t.Fatal(err)
 			}

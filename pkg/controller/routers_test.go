@@ -15,7 +15,7 @@ import (
 
 func (w *world) createBGPPeer(name string, routers ...v1alpha1.RouterAddress) {
 	w.Helper()
-	peer := &v1alpha1.BGPPeer{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.BGPPeerSpec{Addresses: routers}}
+	peer := &v1alpha1.BGPPeer{Name: name, Spec: v1alpha1.BGPPeerSpec{Addresses: routers}}
 	if _, err := w.fairlead.FairleadV1alpha1().BGPPeers().Create(w.ctx, peer, metav1.CreateOptions{}); err != nil {
 		w.Fatal(err)
 	}

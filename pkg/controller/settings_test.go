@@ -58,7 +58,7 @@ func TestFrontendsGetTheSettingsOfTheirPool(t *testing.T) {
 }
 
 func TestVIPsFollowTheSwitchForUntrustedTenants(t *testing.T) {
-	pool := &v1alpha1.VIPPool{ObjectMeta: metav1.ObjectMeta{Name: "a"}}
+	pool := &v1alpha1.VIPPool{Name: "a"}
 	for _, managed := range []bool{true, false} {
 		var spec v1alpha1.VIPSpec
 		for _, on := range []bool{true, false} {
@@ -75,7 +75,7 @@ func TestServiceChoosesOnlyBackendKindsAllowedByItsPool(t *testing.T) {
 	of := func(kind v1alpha1.BackendKind) v1alpha1.Frontend {
 		return v1alpha1.Frontend{Scheduler: "wlc", Forwarding: v1alpha1.ForwardTunnel, Backends: &v1alpha1.Backends{Kind: kind}}
 	}
-	plain := &v1alpha1.VIPPool{ObjectMeta: metav1.ObjectMeta{Name: "a"}, Spec: v1alpha1.VIPPoolSpec{
+	plain := &v1alpha1.VIPPool{Name: "a", Spec: v1alpha1.VIPPoolSpec{
 		Scheduler: "rr", Forwarding: v1alpha1.ForwardDirect, Backends: &v1alpha1.Backends{Kind: v1alpha1.BackendStatic, Addresses: []string{"192.0.2.9"}},
 	}}
 	open := plain.DeepCopy()
@@ -136,7 +136,7 @@ func TestPoolRestrictsThePortsOfNodeBackends(t *testing.T) {
 			problem: "10250/TCP is forwarded to the Service's pods"},
 		"port 10250 of nodes, allowed": {own: nodes(0, ""), listed: true, port: 10250, want: nodes(0, "")},
 	} {
-		pool := &v1alpha1.VIPPool{ObjectMeta: metav1.ObjectMeta{Name: "a"}, Spec: v1alpha1.VIPPoolSpec{Backends: test.own}}
+		pool := &v1alpha1.VIPPool{Name: "a", Spec: v1alpha1.VIPPoolSpec{Backends: test.own}}
 		if test.listed {
 			pool.Spec.ServiceBackends = []v1alpha1.BackendKind{v1alpha1.BackendNodes}
 		}
@@ -161,7 +161,7 @@ func TestPoolDecidesWhatHappensWhenAllBackendsFail(t *testing.T) {
 }
 
 func TestPodsBehindRoutersSeeTheirClients(t *testing.T) {
-	pool := &v1alpha1.VIPPool{ObjectMeta: metav1.ObjectMeta{Name: "edge"}}
+	pool := &v1alpha1.VIPPool{Name: "edge"}
 	pool.Spec.Announce = []v1alpha1.Announcement{v1alpha1.AnnounceBGP}
 	for name, test := range map[string]struct {
 		frontend v1alpha1.Frontend

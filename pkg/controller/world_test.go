@@ -102,7 +102,7 @@ func (w *world) eventually(what string, wrong func() string) {
 
 func (w *world) createPool(name string, age time.Duration, addresses ...string) *v1alpha1.VIPPool {
 	w.Helper()
-	object := &v1alpha1.VIPPool{ObjectMeta: metav1.ObjectMeta{Name: name, CreationTimestamp: metav1.NewTime(time.Now().Add(-age).Truncate(time.Second))}}
+	object := &v1alpha1.VIPPool{Name: name, CreationTimestamp: metav1.NewTime(time.Now().Add(-age).Truncate(time.Second))}
 	for _, a := range addresses {
 		object.Spec.Addresses = append(object.Spec.Addresses, v1alpha1.AddressRange(a))
 	}
@@ -116,7 +116,7 @@ func (w *world) createPool(name string, age time.Duration, addresses ...string) 
 // createPoolWith creates a pool with addresses and other fields.
 func (w *world) createPoolWith(name string, change func(*v1alpha1.VIPPoolSpec), addresses ...string) {
 	w.Helper()
-	object := &v1alpha1.VIPPool{ObjectMeta: metav1.ObjectMeta{Name: name}}
+	object := &v1alpha1.VIPPool{Name: name}
 	for _, a := range addresses {
 		object.Spec.Addresses = append(object.Spec.Addresses, v1alpha1.AddressRange(a))
 	}
@@ -156,7 +156,7 @@ func (w *world) deletePool(name string) {
 // createNamespace creates a Namespace with the given labels.
 func (w *world) createNamespace(name string, labels map[string]string) {
 	w.Helper()
-	ns := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: labels}}
+	ns := &corev1.Namespace{Name: name, Labels: labels}
 	if _, err := w.core.CoreV1().Namespaces().Create(w.ctx, ns, metav1.CreateOptions{}); err != nil {
 		w.Fatal(err)
 	}
@@ -187,11 +187,11 @@ func (w *world) wantCondition(name string, parts ...string) {
 func service(name string, families string, change ...func(*corev1.Service)) *corev1.Service {
 	policy := corev1.IPFamilyPolicySingleStack
 	svc := &corev1.Service{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: name, Annotations: map[string]string{}},
+		Namespace: "default", Name: name, Annotations: map[string]string{},
 		Spec: corev1.ServiceSpec{Type: corev1.ServiceTypeLoadBalancer, IPFamilyPolicy: &policy,
 			Ports: []corev1.ServicePort{{Name: "http", Port: 80, Protocol: corev1.ProtocolTCP}}},
 	}
-	for _, f := range strings.Fields(families) {
+	for f := range strings.FieldsSeq(families) {
 		svc.Spec.IPFamilies = append(svc.Spec.IPFamilies, corev1.IPFamily(f))
 	}
 	if len(svc.Spec.IPFamilies) > 1 {

@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes/fake"
 
 	"github.com/fairlead/fairlead/pkg/model"
@@ -32,7 +31,7 @@ func TestCiliumSkipsNetfilterUnlessItsSettingsNeedIt(t *testing.T) {
 		client := fake.NewClientset()
 		if test.data != nil {
 			client = fake.NewClientset(&corev1.ConfigMap{
-				ObjectMeta: metav1.ObjectMeta{Namespace: "kube-system", Name: "cilium-config"}, Data: test.data,
+				Namespace: "kube-system", Name: "cilium-config", Data: test.data,
 			})
 		}
 		if got, err := ReadCilium(t.Context(), client); got.MaySkipNetfilter() != test.want || err != nil {
@@ -75,8 +74,8 @@ func TestCiliumSettingsMeanWhatTheyMeanToTheAgent(t *testing.T) {
 
 func TestCiliumWithoutConntrack(t *testing.T) {
 	client := fake.NewClientset(&corev1.ConfigMap{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "kube-system", Name: "cilium-config"},
-		Data:       map[string]string{"kube-proxy-replacement": "true", "install-no-conntrack-iptables-rules": "true"},
+		Namespace: "kube-system", Name: "cilium-config",
+		Data: map[string]string{"kube-proxy-replacement": "true", "install-no-conntrack-iptables-rules": "true"},
 	})
 	if got, err := ReadCilium(t.Context(), client); !got.NoConntrack || !got.ReplacesKubeProxy || err != nil {
 		t.Errorf("%+v, error %v", got, err)

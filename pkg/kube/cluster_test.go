@@ -15,10 +15,8 @@ import (
 
 func node(change ...func(*corev1.Node)) *corev1.Node {
 	n := &corev1.Node{
-		ObjectMeta: metav1.ObjectMeta{
-			Name: "n1", Labels: map[string]string{"rack": "1"},
-			Annotations: map[string]string{"long": "text"},
-		},
+		Name: "n1", Labels: map[string]string{"rack": "1"},
+		Annotations: map[string]string{"long": "text"},
 		Status: corev1.NodeStatus{
 			Conditions: []corev1.NodeCondition{{
 				Type: corev1.NodeReady, Status: corev1.ConditionTrue, Message: "kubelet is posting ready status",
@@ -85,7 +83,7 @@ func TestOnlyRelevantNodeUpdatesNotify(t *testing.T) {
 // an update from one object to the other, and both are in generation 1.
 func TestVIPThatWasCreatedAgainNotifies(t *testing.T) {
 	vip := func(uid types.UID) *v1alpha1.VIP {
-		return &v1alpha1.VIP{ObjectMeta: metav1.ObjectMeta{Name: "192.0.2.1", UID: uid, Generation: 1}}
+		return &v1alpha1.VIP{Name: "192.0.2.1", UID: uid, Generation: 1}
 	}
 	if isRelevant(vip("a"), vip("a")) || !isRelevant(vip("a"), vip("b")) {
 		t.Error("want a notification for the new object alone")
@@ -110,8 +108,8 @@ func TestClusterKeepsVIPsForAWhileAfterCRDDeletion(t *testing.T) {
 		w := &Cluster{notify: func() { notified++ }}
 		vip := func(name string) *v1alpha1.VIP {
 			return &v1alpha1.VIP{
-				ObjectMeta: metav1.ObjectMeta{Name: name},
-				Spec:       v1alpha1.VIPSpec{Address: name, Frontends: []v1alpha1.Frontend{{Port: 80}}},
+				Name: name,
+				Spec: v1alpha1.VIPSpec{Address: name, Frontends: []v1alpha1.Frontend{{Port: 80}}},
 			}
 		}
 		lost, restored, released := vip("192.0.2.1"), vip("192.0.2.2"), vip("192.0.2.3")

@@ -87,7 +87,7 @@ func TestAListFromTheFutureIsNotRepeated(t *testing.T) {
 
 func TestRestoredVIPsAreRelevant(t *testing.T) {
 	vip := func(number, pool string) *v1alpha1.VIP {
-		return &v1alpha1.VIP{ObjectMeta: metav1.ObjectMeta{ResourceVersion: number}, Spec: v1alpha1.VIPSpec{Pool: pool}}
+		return &v1alpha1.VIP{ResourceVersion: number, Spec: v1alpha1.VIPSpec{Pool: pool}}
 	}
 	if !isRelevant(vip("10", "a"), vip("9", "a")) {
 		t.Error("an earlier status is ignored")

@@ -42,8 +42,8 @@ func (i *Installation) want(t *testing.T, removed bool) {
 }
 
 func objects() (*appsv1.DaemonSet, *corev1.Namespace) {
-	return &appsv1.DaemonSet{ObjectMeta: metav1.ObjectMeta{Namespace: speakersNamespace, Name: SpeakerDaemonSet}},
-		&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: speakersNamespace}}
+	return &appsv1.DaemonSet{Namespace: speakersNamespace, Name: SpeakerDaemonSet},
+		&corev1.Namespace{Name: speakersNamespace}
 }
 
 func TestUninstallationIsDetected(t *testing.T) {

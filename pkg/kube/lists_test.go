@@ -41,9 +41,9 @@ func TestListsStaySortedThroughRandomHistories(t *testing.T) {
 				}
 				exists[name] = version
 				lists.put(name,
-					&corev1.Node{ObjectMeta: metav1.ObjectMeta{
+					&corev1.Node{
 						Name: name, ResourceVersion: version,
-					}})
+					})
 			}
 			var want []string
 			for name, version := range exists {
@@ -73,10 +73,10 @@ func TestUnchangedListIsReused(t *testing.T) {
 }
 
 func endpointSlice(name, service string) *discoveryv1.EndpointSlice {
-	return &discoveryv1.EndpointSlice{ObjectMeta: metav1.ObjectMeta{
+	return &discoveryv1.EndpointSlice{
 		Namespace: "default", Name: name,
 		Labels: map[string]string{discoveryv1.LabelServiceName: service},
-	}}
+	}
 }
 
 func TestEndpointSlicesAreListedByService(t *testing.T) {

@@ -130,7 +130,7 @@ func TestASpeakerRefusesFloodsAndWhatItCannotCarry(t *testing.T) {
 func TestQueriesThatWereLeftBehindAreSwept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		query := func(name string) *v1alpha1.NodeQuery {
-			return &v1alpha1.NodeQuery{ObjectMeta: metav1.ObjectMeta{Name: name, UID: types.UID(name)}}
+			return &v1alpha1.NodeQuery{Name: name, UID: types.UID(name)}
 		}
 		client := fake.NewSimpleClientset(query("left"))
 		go SweepQueries(t.Context(), &Clients{Fairlead: client})

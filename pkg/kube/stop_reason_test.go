@@ -22,7 +22,7 @@ func TestItsPodSaysWhyASpeakerStops(t *testing.T) {
 		"only the next pod is left": {func(p *corev1.Pod) { p.Status.Phase = corev1.PodPending }, model.StopUnknown},
 		"the pod is another's":      {func(p *corev1.Pod) { p.OwnerReferences[0].Name = "other" }, model.StopUnknown},
 	} {
-		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "speaker", Namespace: "fairlead"}}
+		pod := &corev1.Pod{Name: "speaker", Namespace: "fairlead"}
 		pod.OwnerReferences = []metav1.OwnerReference{{Kind: "DaemonSet", Name: SpeakerDaemonSet, Controller: &controls}}
 		pod.Spec.NodeName, pod.Status.Phase = "n1", corev1.PodRunning
 		test.change(pod)
@@ -59,11 +59,11 @@ func TestASpeakerKnowsWhetherItsNodeIsDeselected(t *testing.T) {
 			template: corev1.PodSpec{Tolerations: all}, taints: taint("gpu", corev1.TaintEffectNoExecute), want: model.StopReplaced,
 		},
 	} {
-		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "speaker", Namespace: "fairlead", DeletionTimestamp: new(metav1.Now())}}
+		pod := &corev1.Pod{Name: "speaker", Namespace: "fairlead", DeletionTimestamp: new(metav1.Now())}
 		pod.OwnerReferences = []metav1.OwnerReference{{Kind: "DaemonSet", Name: SpeakerDaemonSet, Controller: new(true)}}
-		set := &appsv1.DaemonSet{ObjectMeta: metav1.ObjectMeta{Name: SpeakerDaemonSet, Namespace: "fairlead"}}
+		set := &appsv1.DaemonSet{Name: SpeakerDaemonSet, Namespace: "fairlead"}
 		set.Spec.Template.Spec = test.template
-		node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1", Labels: map[string]string{"edge": "yes"}}}
+		node := &corev1.Node{Name: "n1", Labels: map[string]string{"edge": "yes"}}
 		node.Spec.Taints = test.taints
 		if test.deleted {
 			node.Name = "other"

@@ -31,7 +31,7 @@ func TestProblemReasonNeedsNoWriteOfItsOwn(t *testing.T) {
 		{name: "an unused route", before: healthy, after: unused, writes: 1, want: "RouteUnused"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			vip := &v1alpha1.VIP{ObjectMeta: metav1.ObjectMeta{Name: "192.0.2.1"}, Spec: v1alpha1.VIPSpec{Frontends: []v1alpha1.Frontend{{Port: 80}}}}
+			vip := &v1alpha1.VIP{Name: "192.0.2.1", Spec: v1alpha1.VIPSpec{Frontends: []v1alpha1.Frontend{{Port: 80}}}}
 			write := func(report VIPReport) (writes int) {
 				client := fake.NewSimpleClientset(vip)
 				err := WriteVIPStatus(t.Context(), client, vip, report)

@@ -22,9 +22,9 @@ func TestStatusUpdateKeepsNewerConditions(t *testing.T) {
 	mapped := func(status metav1.ConditionStatus) []metav1.Condition {
 		return []metav1.Condition{{Type: v1alpha1.VIPMapped, Status: status, Reason: "Test"}}
 	}
-	seen := &v1alpha1.VIP{ObjectMeta: metav1.ObjectMeta{
+	seen := &v1alpha1.VIP{
 		Name: "192.0.2.1", UID: "u", ResourceVersion: "1",
-	}}
+	}
 	seen.Status.Conditions = mapped(metav1.ConditionFalse)
 	newer := seen.DeepCopy()
 	newer.ResourceVersion, newer.Status.Conditions = "2", mapped(metav1.ConditionTrue)
@@ -72,7 +72,7 @@ func TestStatusUpdateKeepsNewerConditions(t *testing.T) {
 }
 
 func TestRemarksAreInTheStatusOnlyWhileTheyApply(t *testing.T) {
-	vip := &v1alpha1.VIP{ObjectMeta: metav1.ObjectMeta{Name: "192.0.2.1"}}
+	vip := &v1alpha1.VIP{Name: "192.0.2.1"}
 	client := fake.NewSimpleClientset(vip)
 	for _, remarks := range []reason.ForwardingProblems{{{Service: "default/web", Reason: "New", Message: "a new effect"}}, nil} {
 		err := WriteVIPStatus(t.Context(), client, vip, VIPReport{Node: "n1", ForwardingProblems: remarks})

@@ -16,7 +16,7 @@ import (
 // usersVIP returns a VIP that a user created, with a selector for one label.
 func usersVIP(address, holder, labelKey string) *v1alpha1.VIP {
 	return &v1alpha1.VIP{
-		ObjectMeta: metav1.ObjectMeta{Name: address, UID: types.UID(address)},
+		Name: address, UID: types.UID(address),
 		Spec: v1alpha1.VIPSpec{
 			Address: address, Pool: "lan", Interfaces: []string{"eth0"},
 			NodeSelector: &metav1.LabelSelector{MatchLabels: map[string]string{labelKey: "a"}},

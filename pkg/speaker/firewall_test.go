@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/fairlead/fairlead/pkg/datapath/firewall"
 	"github.com/fairlead/fairlead/pkg/speaker/internal/eventtest"
@@ -17,7 +16,7 @@ func TestFirewallThatMayBlockVIPsIsReportedOnce(t *testing.T) {
 	var found []firewall.DropChain
 	f := firewallChecker{listDefaultDropChains: func(context.Context) ([]firewall.DropChain, error) { return found, nil }}
 	f.nodeProblems = problems.NewList(func() {})
-	node, events := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1"}}, &eventtest.Recorder{}
+	node, events := &corev1.Node{Name: "n1"}, &eventtest.Recorder{}
 	ufw := firewall.DropChain{Family: "ip", Table: "filter", Chain: "INPUT"}
 	for _, step := range []struct {
 		droppers []firewall.DropChain

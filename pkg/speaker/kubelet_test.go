@@ -6,8 +6,6 @@ import (
 	"net/netip"
 	"testing"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/datapath"
 	"github.com/fairlead/fairlead/pkg/model"
@@ -50,12 +48,12 @@ func TestCalicoWouldTakeAVIPOnAnInterfaceWithoutANetwork(t *testing.T) {
 type anyVIP struct{ Cluster }
 
 func (anyVIP) VIP(name string) *v1alpha1.VIP {
-	return &v1alpha1.VIP{ObjectMeta: metav1.ObjectMeta{Name: name}}
+	return &v1alpha1.VIP{Name: name}
 }
 
 func TestAVIPOnADummyDeviceInTheNodesNetworkWarnsOfCalicoOnce(t *testing.T) {
 	lan := model.Interface{Name: "eth0", Prefixes: []netip.Prefix{netip.MustParsePrefix("10.87.0.0/16")}}
-	backend := model.NodeState{VIPs: model.VIPs{{Addr: vip4, DSRBackends: []model.DSRBackend{{Frontend: model.Frontend{Addr: vip4}}}}}}
+	backend := model.NodeState{VIPs: model.VIPs{{Addr: vip4, DSRBackends: []model.DSRBackend{{Addr: vip4}}}}}
 	for name, test := range map[string]struct {
 		pod     string
 		outcome datapath.Outcome

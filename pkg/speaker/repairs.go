@@ -6,7 +6,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/klog/v2"
 
 	"github.com/fairlead/fairlead/pkg/datapath"
@@ -121,5 +120,5 @@ func (r *kernelDriftReporter) localNode() *corev1.Node {
 			return node
 		}
 	}
-	return &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: r.config.Node}}
+	return &corev1.Node{Name: r.config.Node}
 }

@@ -12,7 +12,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
@@ -40,7 +39,7 @@ func TestEveryRepairIsCountedAndEventsAreRateLimited(t *testing.T) {
 			Node: "n1", Recorder: recorder, Metrics: NewMetrics(registry),
 			Kernel: datapath.Kernel{Addresses: kernel.Addresses},
 		}, func() []*corev1.Node {
-			return []*corev1.Node{{ObjectMeta: metav1.ObjectMeta{Name: "n1", UID: "uid-1"}}}
+			return []*corev1.Node{{Name: "n1", UID: "uid-1"}}
 		}, problems.NewList(func() {}))
 		for range 5 {
 			b.reportCorrectedDrift(context.Background(), datapath.Repairs{datapath.LayerIPVS: {Count: 2}})

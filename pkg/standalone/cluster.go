@@ -10,7 +10,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
@@ -61,8 +60,8 @@ func nodesOf(hosts []lbyaml.Host, self string, own []netip.Addr) []*corev1.Node 
 	node := func(name string) *corev1.Node {
 		ready := corev1.NodeCondition{Type: corev1.NodeReady, Status: corev1.ConditionTrue}
 		return &corev1.Node{
-			ObjectMeta: metav1.ObjectMeta{Name: name},
-			Status:     corev1.NodeStatus{Conditions: []corev1.NodeCondition{ready}},
+			Name:   name,
+			Status: corev1.NodeStatus{Conditions: []corev1.NodeCondition{ready}},
 		}
 	}
 	this := node(self)

@@ -104,7 +104,7 @@ func (d *Driver) renewNodeLease(ctx context.Context, n *node) error {
 	lease, err := leases.Get(ctx, n.name, metav1.GetOptions{})
 	switch {
 	case apierrors.IsNotFound(err):
-		lease = &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: n.name}, Spec: spec}
+		lease = &coordinationv1.Lease{Name: n.name, Spec: spec}
 		_, err = leases.Create(ctx, lease, metav1.CreateOptions{})
 	case err == nil:
 		lease.Spec = spec

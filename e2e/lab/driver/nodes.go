@@ -17,12 +17,12 @@ import (
 func (d *Driver) createNode(ctx context.Context, i int) error {
 	f := d.config.Families
 	name := topology.Node(i)
-	object := &corev1.Node{ObjectMeta: metav1.ObjectMeta{
+	object := &corev1.Node{
 		Name:   name,
 		Labels: map[string]string{corev1.LabelHostname: name, corev1.LabelOSStable: "linux"},
 		// A kubelet sets this annotation, and flannel panics on a Node without any.
 		Annotations: map[string]string{"volumes.kubernetes.io/controller-managed-attach-detach": "true"},
-	}}
+	}
 	if i <= d.config.ControlPlanes {
 		object.Labels["node-role.kubernetes.io/control-plane"] = ""
 	}

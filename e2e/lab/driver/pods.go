@@ -124,7 +124,7 @@ func (d *Driver) createPod(ctx context.Context, p *pod, listens []serve.Listen) 
 		})
 	}
 	object := &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Name: p.Name, Namespace: p.Namespace, Labels: p.Labels},
+		Name: p.Name, Namespace: p.Namespace, Labels: p.Labels,
 		Spec: corev1.PodSpec{
 			NodeName: p.Node, AutomountServiceAccountToken: &no,
 			Containers:                    []corev1.Container{container},

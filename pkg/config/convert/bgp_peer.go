@@ -85,9 +85,9 @@ func (c *collector) addPeer(d peerDraft) (name string, ok bool) {
 				"=PASSWORD\", with one --from-literal for each BGPPeer that has a password")
 	}
 	c.result.Peers = append(c.result.Peers, v1alpha1.BGPPeer{
-		TypeMeta:   metav1.TypeMeta{APIVersion: v1alpha1.SchemeGroupVersion.String(), Kind: "BGPPeer"},
-		ObjectMeta: metav1.ObjectMeta{Name: name},
-		Spec:       spec,
+		APIVersion: v1alpha1.SchemeGroupVersion.String(), Kind: "BGPPeer",
+		Name: name,
+		Spec: spec,
 	})
 	return name, true
 }

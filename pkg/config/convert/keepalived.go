@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
@@ -59,9 +58,9 @@ func convertKeepalived(c *collector, objects []*object) {
 		return
 	}
 	c.result.Map = &corev1.ConfigMap{
-		TypeMeta:   metav1.TypeMeta{APIVersion: "v1", Kind: "ConfigMap"},
-		ObjectMeta: metav1.ObjectMeta{Namespace: mapNamespace, Name: mapName},
-		Data:       map[string]string{},
+		APIVersion: "v1", Kind: "ConfigMap",
+		Namespace: mapNamespace, Name: mapName,
+		Data: map[string]string{},
 	}
 	balances := false
 	for name, services := range lines {

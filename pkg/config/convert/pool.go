@@ -77,11 +77,9 @@ func (c *collector) addPool(d poolDraft) (name string, ok bool) {
 			fmt.Sprintf("the converted pool is named %s. Update the Services that request it by name", name))
 	}
 	c.result.Pools = append(c.result.Pools, v1alpha1.VIPPool{
-		TypeMeta: metav1.TypeMeta{
-			APIVersion: v1alpha1.SchemeGroupVersion.String(), Kind: "VIPPool",
-		},
-		ObjectMeta: metav1.ObjectMeta{Name: name},
-		Spec:       spec,
+		APIVersion: v1alpha1.SchemeGroupVersion.String(), Kind: "VIPPool",
+		Name: name,
+		Spec: spec,
 	})
 	return name, true
 }
@@ -92,8 +90,7 @@ func parseRanges(field *node, texts []string) []v1alpha1.AddressRange {
 	var out []v1alpha1.AddressRange
 	for _, text := range texts {
 		r, err := iprange.ParseRange(maskNetwork(text))
-		var problem *iprange.ParseError
-		if errors.As(err, &problem) {
+		if problem, ok := errors.AsType[*iprange.ParseError](err); ok {
 			field.noteValue(text, problem.Problem, problem.Remedy)
 			continue
 		}

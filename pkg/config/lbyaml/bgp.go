@@ -7,8 +7,6 @@ import (
 	"strconv"
 	"strings"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-
 	"github.com/fairlead/fairlead/manifests"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
@@ -55,7 +53,7 @@ func (p *Problems) parseBGPPeers(entries []filePeer, hosts int) ([]*v1alpha1.BGP
 			p.Add(path+".name", "the name %s is already used by another entry in the \"bgp\" list. Choose a different name", excerpt(name))
 		}
 		peers = append(peers,
-			&v1alpha1.BGPPeer{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: entry.BGPPeerSpec})
+			&v1alpha1.BGPPeer{Name: name, Spec: entry.BGPPeerSpec})
 		passwords[name] = entry.Password
 	}
 	return peers, passwords

@@ -20,7 +20,7 @@ func clusterOfOneNode(labels ...string) Cluster {
 	cluster := Cluster{Nodes: []Node{node}}
 	for _, name := range []string{"a", "b"} {
 		cluster.Peers = append(cluster.Peers, v1alpha1.BGPPeer{
-			ObjectMeta: metav1.ObjectMeta{Name: name},
+			Name: name,
 			Spec: v1alpha1.BGPPeerSpec{
 				LocalASN: 64512, NodeSelector: &metav1.LabelSelector{MatchLabels: map[string]string{name: "true"}},
 			},

@@ -10,7 +10,6 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
@@ -78,7 +77,7 @@ func serviceUsing(key string) *corev1.Service {
 	case ciliumNamespaces, ciliumOldNamespaces:
 		keys[slices.Index(keys, AnnotationShareKey)] = ciliumShareKey
 	}
-	svc := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "web", Annotations: map[string]string{}}}
+	svc := &corev1.Service{Namespace: "default", Name: "web", Annotations: map[string]string{}}
 	svc.Spec.Ports = []corev1.ServicePort{{Name: "http", Port: 80}, {Name: "https", Port: 443}}
 	svc.Status.LoadBalancer.Ingress = []corev1.LoadBalancerIngress{{IP: heldAddress}}
 	for _, name := range append(keys, key) {
@@ -119,7 +118,7 @@ func reconcile(svc *corev1.Service, vip *v1alpha1.VIP) Request {
 
 // frontendsAfter applies edits one by one, and returns the last request and the frontends.
 func frontendsAfter(svc *corev1.Service, edits ...func(*corev1.Service)) (Request, []v1alpha1.Frontend) {
-	svc, vip := svc.DeepCopy(), &v1alpha1.VIP{ObjectMeta: metav1.ObjectMeta{Name: heldAddress}}
+	svc, vip := svc.DeepCopy(), &v1alpha1.VIP{Name: heldAddress}
 	request := reconcile(svc, vip)
 	for _, edit := range edits {
 		edit(svc)
@@ -187,7 +186,7 @@ func (s mappedState) with(part int, value string) mappedState {
 
 // mappedFrontends stores each state in a VIP, as the controller does, and returns the last frontends.
 func mappedFrontends(states ...mappedState) []v1alpha1.Frontend {
-	vip := &v1alpha1.VIP{ObjectMeta: metav1.ObjectMeta{Name: heldAddress}}
+	vip := &v1alpha1.VIP{Name: heldAddress}
 	for _, s := range append(states, states[len(states)-1]) {
 		svc := serviceUsing(AnnotationScheduler)
 		svc.Annotations = map[string]string{AnnotationForwarding: s[2], AnnotationProxyProtocol: s[3]}

@@ -15,8 +15,8 @@ import (
 
 func service(change ...func(*corev1.Service)) *corev1.Service {
 	svc := &corev1.Service{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "web", UID: "u1",
-			Annotations: map[string]string{}},
+		Namespace: "default", Name: "web", UID: "u1",
+		Annotations: map[string]string{},
 		Spec: corev1.ServiceSpec{
 			Type:       corev1.ServiceTypeLoadBalancer,
 			IPFamilies: []corev1.IPFamily{corev1.IPv4Protocol},
@@ -95,7 +95,8 @@ func TestRequestReadsFamiliesPoolAndAddresses(t *testing.T) {
 			svc: service(dualStack(corev1.IPFamilyPolicyPreferDualStack),
 				annotate(AnnotationAddresses, "2001:DB8::10, 192.0.2.10")),
 			families: "IPv6 IPv4", addresses: map[corev1.IPFamily]netip.Addr{
-				corev1.IPv4Protocol: v4, corev1.IPv6Protocol: v6}},
+				corev1.IPv4Protocol: v4, corev1.IPv6Protocol: v6,
+			}},
 		{name: "spec.loadBalancerIP", svc: service(func(s *corev1.Service) {
 			s.Spec.LoadBalancerIP = "192.0.2.10"
 		}),

@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
@@ -91,7 +90,7 @@ func TestSourceRangesFitIntoASharedVIP(t *testing.T) {
 	svc := service(withRanges(manyRanges(20_000)...))
 	svc.Spec.Ports = []corev1.ServicePort{{Port: 80}}
 	others := slices.Repeat([]v1alpha1.Frontend{{Service: v1alpha1.ServiceReference{Name: "other"}, SourceRanges: manyRanges(20_000)}}, 3)
-	vip := &v1alpha1.VIP{ObjectMeta: metav1.ObjectMeta{Name: heldAddress}}
+	vip := &v1alpha1.VIP{Name: heldAddress}
 	vip.Spec.Frontends = append(slices.Clone(others), v1alpha1.Frontend{
 		Service: v1alpha1.ServiceReference{Namespace: svc.Namespace, Name: svc.Name}, Port: 80, Protocol: corev1.ProtocolTCP,
 	})

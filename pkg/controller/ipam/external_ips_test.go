@@ -6,7 +6,6 @@ import (
 	"slices"
 	"testing"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
@@ -28,7 +27,7 @@ func TestATenantKeepsOnlyAFewAddressesByExternalIPs(t *testing.T) {
 			address := func(i int) netip.Addr { return netip.AddrFrom4([4]byte{192, 0, 2, byte(i)}) }
 			a, _ := testAllocator()
 			test.spec.Addresses = []v1alpha1.AddressRange{v1alpha1.AddressRange(fmt.Sprint("192.0.2.1-", address(test.size)))}
-			a.SetPools([]*v1alpha1.VIPPool{{ObjectMeta: metav1.ObjectMeta{Name: "a"}, Spec: test.spec}})
+			a.SetPools([]*v1alpha1.VIPPool{{Name: "a", Spec: test.spec}})
 			for i := range 2 * (test.size - 1) {
 				a.SetExternalIPs(Service(types.NamespacedName{Namespace: "tenant", Name: fmt.Sprint(i)}), []netip.Addr{address(i/2 + 1)})
 			}

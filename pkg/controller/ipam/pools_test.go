@@ -13,7 +13,7 @@ import (
 func TestOverlappingPoolsAreOrderedByAgeThenName(t *testing.T) {
 	made := metav1.NewTime(time.Unix(1e9, 0))
 	object := func(name string, at metav1.Time, addresses ...v1alpha1.AddressRange) *v1alpha1.VIPPool {
-		return &v1alpha1.VIPPool{ObjectMeta: metav1.ObjectMeta{Name: name, CreationTimestamp: at}, Spec: v1alpha1.VIPPoolSpec{Addresses: addresses}}
+		return &v1alpha1.VIPPool{Name: name, CreationTimestamp: at, Spec: v1alpha1.VIPPoolSpec{Addresses: addresses}}
 	}
 	states := resolvePools([]*v1alpha1.VIPPool{
 		object("c", made, "192.0.2.0/30"),

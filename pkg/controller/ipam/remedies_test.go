@@ -21,7 +21,7 @@ func TestTheRemedyNamesWhatThePoolIsMissing(t *testing.T) {
 		`Correct the problem in the Ready condition`: {Addresses: addresses, Exclude: addresses},
 	} {
 		a, _ := testAllocator()
-		a.SetPools([]*v1alpha1.VIPPool{{ObjectMeta: metav1.ObjectMeta{Name: "a"}, Spec: spec}})
+		a.SetPools([]*v1alpha1.VIPPool{{Name: "a", Spec: spec}})
 		if got := a.remedyForNoPool(requestOf("web", 1, iprange.IPv4), iprange.IPv4); !strings.HasPrefix(got, want) {
 			t.Errorf("got %q, want %q", got, want)
 		}

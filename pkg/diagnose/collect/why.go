@@ -74,7 +74,7 @@ func (r *Reader) readService(ctx context.Context, facts *explain.Facts, name typ
 	service, err := r.Clients.Core.CoreV1().Services(name.Namespace).Get(ctx, name.Name, metav1.GetOptions{})
 	if err != nil {
 		recordUnread(facts, err, "Target ports are not shown")
-		return &corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: name.Namespace, Name: name.Name}}
+		return &corev1.Service{Namespace: name.Namespace, Name: name.Name}
 	}
 	return service
 }

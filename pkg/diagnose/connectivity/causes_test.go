@@ -54,7 +54,7 @@ func (s *fixture) addPolicy(name string, spec networkingv1.NetworkPolicySpec) {
 	service := s.Services["shop/web"]
 	service.Object.Namespace = "shop"
 	service.Policies = append(service.Policies,
-		networkingv1.NetworkPolicy{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name}, Spec: spec})
+		networkingv1.NetworkPolicy{Namespace: "shop", Name: name, Spec: spec})
 	s.Services["shop/web"] = service
 }
 

@@ -23,7 +23,7 @@ func withConfigMap(name, key string) func(*Facts, *Installation) {
 	return func(_ *Facts, in *Installation) {
 		in.Deployments[0].Spec.Template.Spec.Containers[0].Args = []string{"--vip-configmap=$(NAMESPACE)/vips"}
 		in.ConfigMaps = []corev1.ConfigMap{{
-			ObjectMeta: metav1.ObjectMeta{Namespace: in.Namespace, Name: name}, Data: map[string]string{key: "shop/web"},
+			Namespace: in.Namespace, Name: name, Data: map[string]string{key: "shop/web"},
 		}}
 	}
 }

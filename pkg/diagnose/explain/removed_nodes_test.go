@@ -6,7 +6,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/model"
@@ -24,7 +23,7 @@ func TestARemovedNodeIsNoFailingSpeaker(t *testing.T) {
 	if failing := New(facts).FailingSpeakers(); len(failing) != 3 {
 		t.Errorf("without the Nodes the failing speakers are %v, want three", failing)
 	}
-	facts.Nodes = []*corev1.Node{{ObjectMeta: metav1.ObjectMeta{Name: "exists"}}}
+	facts.Nodes = []*corev1.Node{{Name: "exists"}}
 	cluster := New(facts)
 	failing := model.Map(cluster.FailingSpeakers(), func(e Exclusion) string { return e.Node })
 	if want := []string{"exists", "holder"}; !slices.Equal(failing, want) {

@@ -20,7 +20,7 @@ func TestStatusFailsForAnInvalidBGPPeerWithOpenSessions(t *testing.T) {
 		"sourceAddress": {SourceAddress: "fd00:::1"},
 	} {
 		facts, in := healthyCluster(2)
-		in.Peers = []v1alpha1.BGPPeer{{ObjectMeta: metav1.ObjectMeta{Name: "fabric"}, Spec: spec}}
+		in.Peers = []v1alpha1.BGPPeer{{Name: "fabric", Spec: spec}}
 		sessions := []model.BGPSession{{Peer: "fabric", Router: netip.MustParseAddr("192.0.2.1")}}
 		if field != "nodeSelector" { // speakers report the other fields as a failed session
 			sessions = append(sessions, model.BGPSession{Peer: "fabric", Problem: plan.ValidatePeer(&in.Peers[0])[0].Error()})

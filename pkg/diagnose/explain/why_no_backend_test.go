@@ -46,8 +46,8 @@ func TestAServiceWithoutUsableEndpointsLearnsTheCause(t *testing.T) {
 		facts := testFacts()
 		test.change(&facts)
 		service := &corev1.Service{
-			ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"},
-			Spec:       corev1.ServiceSpec{Type: corev1.ServiceTypeNodePort, Selector: test.selector, IPFamilies: []corev1.IPFamily{test.family}},
+			Namespace: "shop", Name: "web",
+			Spec: corev1.ServiceSpec{Type: corev1.ServiceTypeNodePort, Selector: test.selector, IPFamilies: []corev1.IPFamily{test.family}},
 		}
 		if got := New(facts).ExplainFor(facts.VIPs[0], service).Summary; !strings.Contains(got, test.want) {
 			t.Errorf("the summary is %q, want %q", got, test.want)

@@ -25,9 +25,7 @@ func metaTimeAgo(ago time.Duration) *metav1.Time { return &metav1.Time{Time: tim
 
 func node(name string) *corev1.Node {
 	return &corev1.Node{
-		ObjectMeta: metav1.ObjectMeta{
-			Name: name, Labels: map[string]string{"kubernetes.io/hostname": name},
-		},
+		Name: name, Labels: map[string]string{"kubernetes.io/hostname": name},
 		Status: corev1.NodeStatus{Conditions: []corev1.NodeCondition{{
 			Type: corev1.NodeReady, Status: corev1.ConditionTrue,
 		}}},
@@ -48,7 +46,7 @@ func liveHeartbeat(name string) election.Heartbeat {
 // candidates.
 func testFacts() Facts {
 	vip := &v1alpha1.VIP{
-		ObjectMeta: metav1.ObjectMeta{Name: "192.0.2.10"},
+		Name: "192.0.2.10",
 		Spec: v1alpha1.VIPSpec{
 			Address: "192.0.2.10", Pool: "lan",
 			Frontends: []v1alpha1.Frontend{
@@ -63,7 +61,8 @@ func testFacts() Facts {
 			},
 			PreferredNodes: []v1alpha1.PreferredNodes{{Weight: 10,
 				NodeSelector: metav1.LabelSelector{
-					MatchLabels: map[string]string{"kubernetes.io/hostname": "n3"}}}},
+					MatchLabels: map[string]string{"kubernetes.io/hostname": "n3"},
+				}}},
 		},
 		Status: v1alpha1.VIPStatus{
 			Node: "n2", Interface: "eth0", Since: metaTimeAgo(8 * time.Minute), Backends: "3/3",
@@ -262,7 +261,8 @@ func TestExplainDescribesTheStateOfAVIP(t *testing.T) {
 					{
 						Type: v1alpha1.VIPConflict, Status: metav1.ConditionTrue,
 						Reason: v1alpha1.VIPReasonConflict,
-					}}}
+					},
+				}}
 			}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {

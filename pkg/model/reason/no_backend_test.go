@@ -27,8 +27,8 @@ func TestTheRemedyForOnePortDependsOnItsSettings(t *testing.T) {
 		}, "node selector"},
 	} {
 		service := &corev1.Service{
-			ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"},
-			Spec:       corev1.ServiceSpec{Selector: test.selector, Ports: []corev1.ServicePort{{Port: 443, TargetPort: test.target}}},
+			Namespace: "shop", Name: "web",
+			Spec: corev1.ServiceSpec{Selector: test.selector, Ports: []corev1.ServicePort{{Port: 443, TargetPort: test.target}}},
 		}
 		f := test.frontend
 		f.Service, f.Port, f.Protocol = v1alpha1.ServiceReference{Namespace: "shop", Name: "web"}, 443, corev1.ProtocolTCP
@@ -41,7 +41,7 @@ func TestTheRemedyForOnePortDependsOnItsSettings(t *testing.T) {
 }
 
 func TestAServiceWithoutLocalPodsLearnsNothingAboutOtherTenants(t *testing.T) {
-	service := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"}}
+	service := &corev1.Service{Namespace: "shop", Name: "web"}
 	for namespace, isQuoted := range map[string]bool{"shop": true, "bank": false} {
 		vip := &v1alpha1.VIP{Status: v1alpha1.VIPStatus{Conditions: []metav1.Condition{
 			{Type: v1alpha1.VIPHeld, Status: metav1.ConditionFalse, Reason: NoLocalPod.Code, Message: NoPodThere.For(namespace + "/db").String()},

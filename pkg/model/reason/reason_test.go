@@ -32,7 +32,7 @@ func TestAReasonOfANewerSpeakerKeepsItsCodeAndMessage(t *testing.T) {
 func TestEachServiceOfAnAddressHasItsOwnVerdict(t *testing.T) {
 	vip := &v1alpha1.VIP{Status: v1alpha1.VIPStatus{Node: "n1", Backends: "1/2", Unserved: "shop/dns 53/UDP 53/TCP,shop/web-2"}}
 	for name, want := range map[string]*Reason{"web": nil, "web-2": NoBackend, "dns": NoTargetPort} {
-		service := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name}}
+		service := &corev1.Service{Namespace: "shop", Name: name}
 		if found := Judge(vip, service); found.Reason != want {
 			t.Errorf("%s: %q, want %v", name, found, want)
 		}
@@ -44,7 +44,7 @@ func TestEachServiceOfAnAddressHasItsOwnVerdict(t *testing.T) {
 
 func TestTheRemedyDependsOnTheNumberOfEndpoints(t *testing.T) {
 	service := &corev1.Service{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"}, Spec: corev1.ServiceSpec{Selector: map[string]string{"app": "web"}},
+		Namespace: "shop", Name: "web", Spec: corev1.ServiceSpec{Selector: map[string]string{"app": "web"}},
 	}
 	other := v1alpha1.Frontend{Service: v1alpha1.ServiceReference{Namespace: "shop", Name: "dns"}}
 	for _, test := range []struct {

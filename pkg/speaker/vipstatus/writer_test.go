@@ -4,7 +4,6 @@ import (
 	"errors"
 	"testing"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	corefake "k8s.io/client-go/kubernetes/fake"
 	clienttesting "k8s.io/client-go/testing"
@@ -23,7 +22,7 @@ func TestAPIServerOutageLogsOneError(t *testing.T) {
 	ctx := klog.NewContext(t.Context(), logger)
 	var objects []runtime.Object
 	for _, name := range []string{"192.0.2.1", "192.0.2.2", "192.0.2.3"} {
-		objects = append(objects, &v1alpha1.VIP{ObjectMeta: metav1.ObjectMeta{Name: name}})
+		objects = append(objects, &v1alpha1.VIP{Name: name})
 	}
 	fairlead := fairleadfake.NewSimpleClientset(objects...)
 	fairlead.PrependReactor(
