@@ -62,6 +62,9 @@ linters:
         linters: [errcheck, unparam]
       - path: main\.go
         linters: [forbidigo]
+      # Users still request addresses with this deprecated field, and the manual supports it.
+      - text: 'SA1019: .*ServiceSpec\).LoadBalancerIP'
+        linters: [staticcheck]
       # A marker of controller-gen cannot be split.
       - source: '^\s*// \+kubebuilder:'
         linters: [lll]

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/spf13/pflag"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/util/rand"
 	"k8s.io/apimachinery/pkg/util/validation"
@@ -118,7 +119,7 @@ func (o *options) validate() error {
 	if err := o.readConfigMaps(); err != nil {
 		return err
 	}
-	problems := validation.IsQualifiedName(o.rules.Class)
+	problems := content.IsLabelKey(o.rules.Class)
 	switch {
 	case len(problems) > 0:
 		return fmt.Errorf("invalid --load-balancer-class=%q: %s. A valid example is %s", o.rules.Class,

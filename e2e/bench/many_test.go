@@ -160,7 +160,7 @@ func manyPorts(port int) func(*corev1.Service) {
 	return func(service *corev1.Service) {
 		service.Spec.AllocateLoadBalancerNodePorts = new(bool)
 		service.Spec.Selector = map[string]string{"app": "many"}
-		service.Spec.Ports[0].TargetPort = intstr.FromInt(port)
+		service.Spec.Ports[0].TargetPort = intstr.FromInt32(int32(port))
 	}
 }
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/util/validation"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 )
 
 // TestHostileServicesTakeLittleMemory reads Services that a malicious tenant could write. Without
@@ -89,7 +89,7 @@ func TestTrimmingTwiceChangesNothing(t *testing.T) {
 	if diff := cmp.Diff(once, svc); diff != "" || checkSize(svc) == nil {
 		t.Errorf("the size error is %v, and the second call changed:\n%s", checkSize(svc), diff)
 	}
-	if len(validation.IsQualifiedName(annotationRefused)) == 0 {
+	if len(content.IsLabelKey(annotationRefused)) == 0 {
 		t.Errorf("a user can set the annotation %q, and so keep a Service from being trimmed", annotationRefused)
 	}
 }
