@@ -26,8 +26,7 @@ func jsonKeys(prefix string, typ reflect.Type) (keys []string) {
 	case typ.Kind() != reflect.Struct:
 		return nil
 	}
-	for i := range typ.NumField() {
-		field := typ.Field(i)
+	for field := range typ.Fields() {
 		name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
 		switch {
 		case !field.IsExported() || name == "-":

@@ -71,8 +71,7 @@ func (start Runner) Output(
 ) (string, error) {
 	var out, errs bytes.Buffer
 	err := start.Exec(ctx, host, Stdio{Out: &out, Err: &errs}, command...)
-	var exit *ExitError
-	if errors.As(err, &exit) {
+	if exit, ok := errors.AsType[*ExitError](err); ok {
 		exit.Stderr = errs.String()
 		err = fmt.Errorf("%s on %s: %w", strings.Join(command, " "), host, exit)
 	}

@@ -34,7 +34,7 @@ func (s *Scenario) HoldConnections(
 	Must(t, Until(ctx, func() error {
 		out, err := s.Output(ctx, host, "ss", "-Hnt", "state", "established")
 		open := 0
-		for _, field := range strings.Fields(out) {
+		for field := range strings.FieldsSeq(out) {
 			if field == to.String() {
 				open++
 			}

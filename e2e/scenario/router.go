@@ -121,7 +121,7 @@ func (r *Router) WaitForBFD(ctx context.Context, sessions int) error {
 	return Until(ctx, func() error {
 		out, err := r.Show(ctx, "show bfd peers brief")
 		up := 0
-		for _, field := range strings.Fields(out) {
+		for field := range strings.FieldsSeq(out) {
 			if field == "up" {
 				up++
 			}

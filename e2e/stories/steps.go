@@ -101,7 +101,7 @@ func (s Story) migrationSteps() (steps []Event, length time.Duration) {
 	for _, name := range s.services() {
 		steps = append(steps, Event{Kind: "set", Target: name, Detail: earlierAddresses + " $EARLIER"})
 	}
-	for _, name := range strings.Fields(s.Events[i].Detail) {
+	for name := range strings.FieldsSeq(s.Events[i].Detail) {
 		length += arrivalPause
 		steps = append(steps, Event{For: length, Kind: "delete", Target: name})
 	}

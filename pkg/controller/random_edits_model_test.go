@@ -128,7 +128,7 @@ func (v editedValues) service(name string) *corev1.Service {
 	number := int32(strings.Index("abm", name))
 	svc := service(name, v.of(name, "families"), withSourceRanges(strings.Fields(v.of(name, "ranges"))...))
 	svc.Spec.Ports, svc.Spec.Selector = nil, map[string]string{"app": name}
-	for _, index := range strings.Fields(v.of(name, "ports")) {
+	for index := range strings.FieldsSeq(v.of(name, "ports")) {
 		port := []int32{80 + number, 443 + number, 8080 + number, 9000}[index[0]-'0']
 		svc.Spec.Ports = append(svc.Spec.Ports, corev1.ServicePort{Name: "p" + index, Port: port, Protocol: corev1.ProtocolTCP, NodePort: 20000 + port})
 	}

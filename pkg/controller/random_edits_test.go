@@ -28,7 +28,7 @@ func TestRandomEditsWithTypos(t *testing.T) {
 		if playEdits(t, edits) == "" {
 			continue
 		}
-		for i := len(edits) - 1; i >= 0; i-- {
+		for i := range slices.Backward(edits) {
 			if fewer := slices.Delete(slices.Clone(edits), i, i+1); playEdits(t, fewer) != "" {
 				edits = fewer
 			}

@@ -20,7 +20,7 @@ import (
 // reconcileReservation reconciles a reservation. A reservation is a VIP object that a user created to keep an address
 // allocated. Unlike other VIP objects, it is not named after an address.
 func (c *Controller) reconcileReservation(ctx context.Context, name string) error {
-	return reconcileRequester(ctx, c, ipam.Reservation(name), requesterReconcileSteps[*v1alpha1.VIP]{
+	return c.reconcileRequester(ctx, ipam.Reservation(name), requesterReconcileSteps[*v1alpha1.VIP]{
 		getFromCache: func() (*v1alpha1.VIP, bool) { return c.cachedVIP(name) },
 		getFromAPIServer: func(ctx context.Context) (*v1alpha1.VIP, error) {
 			return c.config.Fairlead.FairleadV1alpha1().VIPs().Get(ctx, name, metav1.GetOptions{})

@@ -38,11 +38,11 @@ func (c *Controller) runWorkers(ctx context.Context) {
 	c.enqueueAllServicesAndReservations()
 	var workers sync.WaitGroup
 	for range c.config.Workers {
-		workers.Go(func() { runWorker(ctx, c, queueServices, c.serviceQueue, c.reconcileServiceAndReportErrors) })
-		workers.Go(func() { runWorker(ctx, c, queueVIPs, c.vipQueue, c.reconcileVIP) })
+		workers.Go(func() { c.runWorker(ctx, queueServices, c.serviceQueue, c.reconcileServiceAndReportErrors) })
+		workers.Go(func() { c.runWorker(ctx, queueVIPs, c.vipQueue, c.reconcileVIP) })
 	}
-	workers.Go(func() { runWorker(ctx, c, queuePools, c.poolQueue, c.processPoolQueueItem) })
-	workers.Go(func() { runWorker(ctx, c, queueConfigMaps, c.configMapQueue, c.reconcileConfigMap) })
+	workers.Go(func() { c.runWorker(ctx, queuePools, c.poolQueue, c.processPoolQueueItem) })
+	workers.Go(func() { c.runWorker(ctx, queueConfigMaps, c.configMapQueue, c.reconcileConfigMap) })
 	workers.Go(func() { wait.UntilWithContext(ctx, c.syncServiceCIDRsAndAPIServerIPs, serviceCIDRPollInterval) })
 	workers.Go(func() { c.runOrphanedLeaseCleanup(ctx) })
 	workers.Go(func() { c.runUnboundVIPDetection(ctx) })
@@ -94,9 +94,9 @@ func (c *Controller) enqueueAllServicesAndReservations() {
 }
 
 // runWorker reconciles the items of a queue until the queue is shut down.
-func runWorker[T comparable](ctx context.Context, c *Controller, name string,
-	queue workqueue.TypedRateLimitingInterface[T],
-	reconcile func(context.Context, T) error) {
+func (c *Controller) runWorker[T comparable](
+	ctx context.Context, name string, queue workqueue.TypedRateLimitingInterface[T], reconcile func(context.Context, T) error,
+) {
 	duration := c.metrics.reconcileDuration.WithLabelValues(name)
 	for {
 		item, shutdown := queue.Get()

@@ -50,7 +50,7 @@ func newPathNode(frontends ...v1alpha1.Frontend) *pathNode {
 // pods sets the endpoints, at TCP and UDP port 80, and returns the new plan.
 func (n *pathNode) pods(endpoints ...endpoint) Result {
 	slice := endpointSlice(discoveryv1.AddressTypeIPv4, "http", 80, endpoints...)
-	slice.Ports = append(slice.Ports, discoveryv1.EndpointPort{Name: ptr("udp"), Port: ptr(int32(80)), Protocol: ptr(corev1.ProtocolUDP)})
+	slice.Ports = append(slice.Ports, discoveryv1.EndpointPort{Name: new("udp"), Port: new(int32(80)), Protocol: new(corev1.ProtocolUDP)})
 	n.slices = []*discoveryv1.EndpointSlice{slice}
 	return n.plan()
 }
@@ -75,12 +75,12 @@ func hostPod(node int) endpoint {
 }
 
 func failingProbe(e endpoint) endpoint {
-	e.ready = ptr(false)
+	e.ready = new(false)
 	return e
 }
 
 func shuttingDown(e endpoint, serving bool) endpoint {
-	e.ready, e.serving, e.terminating = ptr(false), &serving, ptr(true)
+	e.ready, e.serving, e.terminating = new(false), &serving, new(true)
 	return e
 }
 

@@ -114,7 +114,7 @@ func TestResyncReplacesStalePlans(t *testing.T) {
 	planner.Candidates(snapshot.VIPs, snapshot.Nodes, snapshot.Slices)
 	// The Planner cannot notice changes in place.
 	for _, vip := range snapshot.VIPs {
-		snapshot.Slices(serviceOf(&vip.Spec.Frontends[0]))[0].Endpoints[0].Conditions = discoveryv1.EndpointConditions{Ready: ptr(false)}
+		snapshot.Slices(serviceOf(&vip.Spec.Frontends[0]))[0].Endpoints[0].Conditions = discoveryv1.EndpointConditions{Ready: new(false)}
 	}
 	want := Node(snapshot)
 	for round := range ResyncsPerCycle {

@@ -131,7 +131,7 @@ vips:
 }
 
 func TestAFileIsNotUsedWhileItIsBeingWritten(t *testing.T) {
-	half := strings.Split(working, "    sourceRanges")[0]
+	half, _, _ := strings.Cut(working, "    sourceRanges")
 	if content := reloaded(t, working, half, working); content == nil || content.Digest != read(t, working).Digest {
 		t.Errorf("the host uses %+v, want the whole file", content)
 	}

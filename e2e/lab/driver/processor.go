@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 
 	"golang.org/x/sys/unix"
@@ -28,11 +29,11 @@ func takeProcessor(registry string) (processors []int, lock *os.File, err error)
 			left--
 		}
 	}
-	for i := len(all) - 1; i >= 0; i-- {
-		path := filepath.Join(registry, ".processor-"+strconv.Itoa(all[i]))
+	for i, processor := range slices.Backward(all) {
+		path := filepath.Join(registry, ".processor-"+strconv.Itoa(processor))
 		lock, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o644)
 		if err != nil {
-			return nil, nil, fmt.Errorf("take processor %d: %w", all[i], err)
+			return nil, nil, fmt.Errorf("take processor %d: %w", processor, err)
 		}
 		if unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB) == nil {
 			return all[i : i+1], lock, nil

@@ -133,8 +133,7 @@ func failureReason(err error) string {
 		return ""
 	}
 	what := ""
-	var operation *net.OpError
-	if errors.As(err, &operation) {
+	if operation, ok := errors.AsType[*net.OpError](err); ok {
 		what = operation.Op + ": "
 	}
 	var timeout net.Error

@@ -324,9 +324,7 @@ func TestKernelConcurrentCallsDoNotHang(t *testing.T) {
 	k := realKernel(t)
 	var wg sync.WaitGroup
 	for i := range 8 {
-		wg.Add(1)
-		go func() {
-			defer wg.Done()
+		wg.Go(func() {
 			f := tcp(fmt.Sprintf("10.0.0.%d:80", i+1))
 			for range 50 {
 				if _, err := k.Apply([]Change{{Op: AddService, Frontend: f,
@@ -339,7 +337,7 @@ func TestKernelConcurrentCallsDoNotHang(t *testing.T) {
 					return
 				}
 			}
-		}()
+		})
 	}
 	wg.Wait()
 }

@@ -92,7 +92,7 @@ func TestArchivesHaveNoPasswords(t *testing.T) {
 			t.Errorf("%s has a password:\n%s", name, text)
 		}
 	}
-	for _, kept := range strings.Fields("name pool path flag limit start health reason host words peer thing server") {
+	for kept := range strings.FieldsSeq("name pool path flag limit start health reason host words peer thing server") {
 		if !strings.Contains(all, "kept-"+kept) {
 			t.Errorf("kept-%s is missing in\n%s", kept, all)
 		}
@@ -160,7 +160,7 @@ func TestKeysOfMapsTellOfPasswords(t *testing.T) {
 	if strings.Contains(all, "hunter") {
 		t.Errorf("the archive has a password:\n%s", all)
 	}
-	for _, kept := range strings.Fields("label mapping service taint volume event") {
+	for kept := range strings.FieldsSeq("label mapping service taint volume event") {
 		if !strings.Contains(all, "kept-"+kept) {
 			t.Errorf("kept-%s is missing in\n%s", kept, all)
 		}

@@ -69,8 +69,7 @@ func TestParseRangeRefusesInvalidRanges(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			_, err := ParseRange(tc.spec)
-			var parse *ParseError
-			if !errors.As(err, &parse) {
+			if _, ok := errors.AsType[*ParseError](err); !ok {
 				t.Fatalf("ParseRange(%q): %v, want a *ParseError", tc.spec, err)
 			}
 			for _, part := range []string{strings.TrimSpace(tc.spec), tc.problem, tc.remedy} {

@@ -123,8 +123,8 @@ func (f Finding) format() (sentence, remedy string) {
 	// not used. The separator splits them again.
 	const between = "\x00\x00"
 	text := f.wording.Sprintf(f.Reason.Sentence+between+f.Reason.Remedy, unpack(f.details)...)
-	at := strings.LastIndex(text, between)
-	return Continued(text[:at]), Continued(text[at+len(between):])
+	sentence, remedy, _ = strings.CutLast(text, between)
+	return Continued(sentence), Continued(remedy)
 }
 
 // Err returns the finding as an error, or nil if nothing was found.

@@ -63,7 +63,7 @@ func readModules(root fs.FS) *modules {
 	if m.canLoad {
 		m.add(installed, moduleLoadable)
 	}
-	for _, parameter := range strings.Fields(read("proc/cmdline")) {
+	for parameter := range strings.FieldsSeq(read("proc/cmdline")) {
 		if names, found := strings.CutPrefix(parameter, "module_blacklist="); found {
 			m.add(strings.ReplaceAll(names, ",", "\n"), moduleMissing)
 		}
