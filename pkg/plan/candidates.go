@@ -64,6 +64,8 @@ type NodeInfo struct {
 	// not get direct server return (DSR) traffic, because its speaker had no chance to configure it as a DSR backend of
 	// these VIPs.
 	Revoked bool
+	// PrimaryIPDown is true if the node's primary IP addresses have stopped responding, but its pod network has not.
+	PrimaryIPDown bool
 }
 
 // Candidacy tells which nodes may hold a VIP, and why the other nodes may not.

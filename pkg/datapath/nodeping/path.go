@@ -22,10 +22,9 @@ const (
 	ToNode Destination = iota
 	// ToPods leads to the next hop of the route to the node's pods: an address in a second network, or in an overlay.
 	ToPods
-	// ToTunnels stands for the path of tunneled packets, and leads to the same addresses as ToNode. Unlike for ToNode,
-	// an answer from one of the node's backends does not prove that this path works, because the backend answers
-	// through the pod network.
-	ToTunnels
+	// ToPrimaryIP is the path of tunneled packets and of connections to NodePorts. It leads to the same addresses as ToNode,
+	// but an answer through the pod network does not prove that it works.
+	ToPrimaryIP
 )
 
 // Compare sorts paths by node.

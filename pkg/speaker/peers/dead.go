@@ -56,7 +56,7 @@ func (t *Table) speakerIsGone(node string) bool {
 // TakesTunnels reports whether traffic for the node's pods may be sent through tunnels. It is false if the node is
 // reachable only through the pod network, for example after its management link has failed.
 func (p Peer) TakesTunnels() bool {
-	switch p.AtTunnels {
+	switch p.AtPrimaryIP {
 	case nodeping.Dead:
 		return p.AtPods == nodeping.Dead // if the pods are unreachable too, falling back to SNAT would not help
 	case nodeping.Unknown:
@@ -71,7 +71,7 @@ func (p Peer) TakesTunnels() bool {
 
 // nodesWithoutTunnels returns the sorted names of the nodes for which TakesTunnels is false.
 func (t *Table) nodesWithoutTunnels() []string {
-	nodes := slices.DeleteFunc(t.Unanswered(nodeping.ToTunnels), func(node string) bool { return t.Find(node).TakesTunnels() })
+	nodes := slices.DeleteFunc(t.Unanswered(nodeping.ToPrimaryIP), func(node string) bool { return t.Find(node).TakesTunnels() })
 	slices.Sort(nodes)
 	return nodes
 }
