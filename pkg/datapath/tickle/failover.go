@@ -34,10 +34,15 @@ func hangsAfterFailover(vip *model.VIP, c model.Connection) bool {
 // which has flushed the connections if another node held the VIP in between.
 func (b *clientBatch) sendAfterFailover(ctx context.Context) {
 	isServed := func(vip netip.Addr) bool { return b.ReachesHolder(vip) || b.keepsServingVIP(vip) }
-	waiting, bindWait := b.clients, time.Duration(0)
 	sleep(ctx, b.LateReplies)
+	b.sendOnceReady(ctx, isServed, isServed)
+}
+
+// sendOnceReady is like send, but holds back the clients of each VIP until ready returns true for it.
+func (b *clientBatch) sendOnceReady(ctx context.Context, ready, allowed func(vip netip.Addr) bool) {
+	waiting, bindWait := b.clients, time.Duration(0)
 	pollUntil(ctx, func() bool {
-		isReady := model.Memoize(isServed)
+		isReady := model.Memoize(ready)
 		b.clients = nil
 		waiting = slices.DeleteFunc(waiting, func(c client) bool {
 			if !isReady(c.frontend.Addr()) {
@@ -48,7 +53,7 @@ func (b *clientBatch) sendAfterFailover(ctx context.Context) {
 		})
 		if len(b.clients) > 0 {
 			sleep(ctx, bindWait)
-			b.send(ctx, isServed)
+			b.send(ctx, allowed)
 		}
 		bindWait = bindWithin
 		return len(waiting) == 0

@@ -19,7 +19,14 @@ func (t *Tickler) Prompt(cause string, connections []model.Connection) {
 
 func (t *Tickler) handlePrompts(ctx context.Context, batches []*clientBatch) {
 	for _, b := range batches {
-		b.sendInBackground(ctx, func() { b.send(ctx, t.carries) })
+		b.sendInBackground(ctx, func() {
+			linkWorks := model.Memoize(t.ReachesAnyNode)
+			maybeLost := slices.DeleteFunc(slices.Clone(b.clients), func(c client) bool { return linkWorks(c.frontend.Addr()) })
+			b.send(ctx, t.carries)
+			// A failed link ends a handover, and also loses these tickles. So they are repeated when the link works again.
+			b.clients, b.notifiedCount = maybeLost, max(0, b.notifiedCount-len(maybeLost))
+			b.sendOnceReady(ctx, func(vip netip.Addr) bool { return t.ReachesAnyNode(vip) || !t.carries(vip) }, t.carries)
+		})
 	}
 }
 
