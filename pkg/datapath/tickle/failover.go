@@ -30,8 +30,8 @@ func hangsAfterFailover(vip *model.VIP, c model.Connection) bool {
 	return vip != nil && !c.DNAT && !vip.UsesServiceProxy(c.Frontend())
 }
 
-// sendAfterFailover tickles the clients of each VIP as soon as a node can answer them. That may also be this node,
-// which has flushed the connections if another node held the VIP in between.
+// sendAfterFailover tickles the clients of each VIP as soon as a node can answer them. The answering node may be this
+// node. Its clients need tickles too, because this node flushed their connections while another node held the VIP.
 func (b *clientBatch) sendAfterFailover(ctx context.Context) {
 	isServed := func(vip netip.Addr) bool { return b.ReachesHolder(vip) || b.keepsServingVIP(vip) }
 	sleep(ctx, b.LateReplies)

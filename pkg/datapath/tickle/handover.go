@@ -19,15 +19,20 @@ func (t *Tickler) Prompt(cause string, connections []model.Connection) {
 
 func (t *Tickler) handlePrompts(ctx context.Context, batches []*clientBatch) {
 	for _, b := range batches {
-		b.sendInBackground(ctx, func() {
-			linkWorks := model.Memoize(t.ReachesAnyNode)
-			maybeLost := slices.DeleteFunc(slices.Clone(b.clients), func(c client) bool { return linkWorks(c.frontend.Addr()) })
-			b.send(ctx, t.carries)
-			// A failed link ends a handover, and also loses these tickles. So they are repeated when the link works again.
-			b.clients, b.notifiedCount = maybeLost, max(0, b.notifiedCount-len(maybeLost))
-			b.sendOnceReady(ctx, func(vip netip.Addr) bool { return t.ReachesAnyNode(vip) || !t.carries(vip) }, t.carries)
-		})
+		b.sendInBackground(ctx, func() { b.sendPrompts(ctx) })
 	}
+}
+
+// sendPrompts tickles the batch's clients. A failed link ends a handover, and also loses the tickles. So the clients on
+// such a link are tickled again when the link works.
+func (b *clientBatch) sendPrompts(ctx context.Context) {
+	linkWorks := model.Memoize(b.ReachesAnyPeer)
+	maybeLost := slices.DeleteFunc(slices.Clone(b.clients), func(c client) bool { return linkWorks(c.frontend.Addr()) })
+	b.send(ctx, b.carries)
+	b.clients = maybeLost
+	b.notifiedCount = max(0, b.notifiedCount-len(maybeLost))
+	stopsWaiting := func(vip netip.Addr) bool { return b.ReachesAnyPeer(vip) || !b.carries(vip) }
+	b.sendOnceReady(ctx, stopsWaiting, b.carries)
 }
 
 // Remind sends tickle ACKs to the clients of VIPs that this node has handed over, unless the new holder has passed a
