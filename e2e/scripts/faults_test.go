@@ -67,8 +67,9 @@ func (p *scriptRun) faultCommands() map[string]command {
 		"boot":         p.nodeFieldCommand("", func(n *node, _ []string) { n.kernel, n.cuts = newKernel(n), []string{"pods"} }),
 		"data-network": silentCommand("", func([]string) error { p.twoNetworks = true; return nil }),
 		"cut":          p.nodeCommand(" PATH", p.cut),
-		"heal": p.nodeFieldCommand("", func(n *node, _ []string) {
-			n.cuts, n.dropStep = nil, ""
+		"heal": p.nodeFieldCommand(" [PATH]", func(n *node, args []string) {
+			n.cuts = slices.DeleteFunc(n.cuts, func(path string) bool { return len(args) == 0 || path == args[0] })
+			n.dropStep = ""
 			n.kernel.addresses.SetInterfaces(n.links()...)
 		}),
 		"drop":        p.nodeFieldCommand(" STEP", func(n *node, args []string) { n.dropStep = model.ProbeStep(args[0]) }),
