@@ -151,6 +151,8 @@ func (h handoverKernel) Passed() (passed []model.Connection, err error) {
 	return passed, nil
 }
 
+func (h handoverKernel) RecentlyPassed() ([]model.Connection, error) { return h.Passed() }
+
 func (h handoverKernel) HasScheduler(name string) (bool, error) {
 	return h.kernel.ipvs.HasScheduler(name)
 }

@@ -1,7 +1,11 @@
 package handover
 
 import (
+	"context"
+	"net/netip"
 	"time"
+
+	"k8s.io/klog/v2"
 
 	"github.com/fairlead/fairlead/pkg/model"
 )
@@ -11,6 +15,8 @@ import (
 //
 //   - The new holder passes packets on at once, but sends no probes until it hears the old holder's speaker again. If that takes
 //     too long, it resets the connections.
+//   - The old holder answers probes only once it knows that it has lost the VIP, which can take seconds if the pause has stalled
+//     its connection to the API server. Until then it still has the VIP and serves the passed packets, so the probes wait.
 //   - The old holder cannot know whether it has returned in time. So it reports the handover only after the new holder has done
 //     so. Until then its tickles go directly to the clients, because a node that passes nothing on would drop them.
 
@@ -20,11 +26,13 @@ const (
 	returnTimeouts, maxReturnWait = 4.5, 1800 * time.Millisecond
 	// maxMissesAfterWait replaces maxMisses for the first probes after that wait, so that no client hangs for more than 4 s.
 	maxMissesAfterWait = 6
+	// silentAgainAfter is after how long without a sign of life a returned holder is probed anyway. Keepalives may be a second apart.
+	silentAgainAfter = 2 * time.Second
 )
 
-// returnDeadline returns until when a failed holder may return, or the zero time if its speaker has not gone silent.
+// ReturnDeadline returns until when a failed holder may return, or the zero time if its speaker has not gone silent.
 // isTooLate is true if that time has already passed.
-func (t *Tracker) returnDeadline(old Peer, now time.Time) (deadline time.Time, isTooLate bool) {
+func (t *Tracker) ReturnDeadline(old Peer, now time.Time) (deadline time.Time, isTooLate bool) {
 	timeout := t.config.FailoverTimeout
 	if old.Heard && old.AwayFor < timeout/2 {
 		return time.Time{}, false
@@ -35,8 +43,37 @@ func (t *Tracker) returnDeadline(old Peer, now time.Time) (deadline time.Time, i
 
 func (p *passing) awaitsReturn() bool { return !p.returnBy.IsZero() && p.isRunning() }
 
-// checkReturns finds the old holders that have returned or have missed their deadline. It reports whether there are any.
-func (t *Tracker) checkReturns() (changed bool) {
+// mayBeUnaware reports whether a holder has returned, but has not yet rejoined the election. isHeard tells whether a node still responds.
+func (p *passing) mayBeUnaware(now time.Time, isHeard func(node string) bool) bool {
+	return p.isRevoked && now.Sub(p.startedAt) < reportWithin && isHeard(p.node)
+}
+
+// checkReturns finds the old holders that have returned, and ends the handovers of those that have missed their deadline. It
+// reports whether there are any.
+func (t *Tracker) checkReturns(ctx context.Context) (changed bool) {
+	overdue, anyReturned := t.findReturns()
+	if len(overdue) == 0 {
+		return anyReturned
+	}
+
+	// These clients have waited long enough, so there is no time to read the conntrack table.
+	connections, err := t.config.Kernel.RecentlyPassed()
+	if err != nil {
+		klog.FromContext(ctx).Error(err, "Cannot list the connections that wait for a failed node, so their clients get a reset only when they send again")
+	}
+	byVIP := model.IndexBy(connections, func(c model.Connection) netip.Addr { return c.To.Addr() })
+
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, p := range overdue {
+		p.cause, p.Ending, p.endedAt = noReturn, true, time.Now()
+		t.queuePrompts(p, byVIP[p.VIP])
+	}
+	return true
+}
+
+// findReturns ends the wait for the old holders that have returned, and lists the handovers of those that are too late.
+func (t *Tracker) findReturns() (overdue []*passing, anyReturned bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	type failover struct {
@@ -50,14 +87,13 @@ func (t *Tracker) checkReturns() (changed bool) {
 			switch {
 			case !p.awaitsReturn():
 			case hasReturned(failover{p.node, p.startedAt}):
-				p.returnBy, p.hasWaited, changed = time.Time{}, true, true
+				p.returnBy, p.hasWaited, anyReturned = time.Time{}, true, true
 			case !now.Before(p.returnBy):
-				p.cause, p.Ending, p.endedAt = noReturn, true, now
-				p.awaitsList, changed = true, true
+				overdue = append(overdue, p)
 			}
 		}
 	}
-	return changed
+	return overdue, anyReturned
 }
 
 // untilNextTick returns tickEvery, or the time until an earlier deadline of an old holder.

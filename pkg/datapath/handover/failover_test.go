@@ -17,7 +17,7 @@ func (n busyNode) Passed() ([]model.Connection, error) {
 	return n.fakeNode.Passed()
 }
 
-func TestResetsAfterAFailureDoNotWaitForTheListOfClients(t *testing.T) {
+func TestResetsAfterAFailureDoNotWaitForConntrack(t *testing.T) {
 	runOnNode(t, func(t *testing.T, n *fakeNode) {
 		const timeout = 400 * time.Millisecond
 		view := holding(vip)
@@ -44,10 +44,6 @@ func TestResetsAfterAFailureDoNotWaitForTheListOfClients(t *testing.T) {
 			if len(written.Passing) != 1 || !written.Passing[0].Ending {
 				t.Errorf("at the deadline the kernel has %+v", written.Passing)
 			}
-		})
-
-		n.after(listTimeout)
-		n.locked(func() {
 			if !slices.Equal(tickled, n.passed) {
 				t.Errorf("the tickled connections are %v, want %v", tickled, n.passed)
 			}

@@ -39,6 +39,8 @@ type passing struct {
 	// isFailover is true if the old holder has failed. returnBy is its deadline to return, or zero once it has returned.
 	isFailover bool
 	returnBy   time.Time
+	// isRevoked is true while the old holder is marked as failed, and has reported no connections since.
+	isRevoked bool
 	// isConfirmed is true once the old holder has reported open connections.
 	isConfirmed bool
 	doubt       doubt
@@ -49,10 +51,8 @@ type passing struct {
 	isPaused bool
 	// hasReturned is true once the old holder has had the VIP again. Later holders then pass its connections to it directly.
 	hasReturned bool
-	// cause is set when the handover must end. Ending follows once its clients are listed. The clients of a failed holder
-	// have waited long enough, so with noReturn Ending comes first, and awaitsList is true until they are listed.
+	// cause is set when the handover must end. Ending follows once its clients are listed.
 	cause       Cause
-	awaitsList  bool
 	endedAt     time.Time
 	resetCount  int
 	hasPrompted bool
@@ -91,7 +91,7 @@ func (t *Tracker) startPassing(view View, vip netip.Addr, now time.Time) {
 	next := &passing{Passing: model.Passing{VIP: vip, To: from, Until: now.Add(model.HandoverPeriod)}, startedAt: now}
 	if next.isFailover = view.FailedOver[vip]; next.isFailover {
 		var isTooLate bool
-		if next.returnBy, isTooLate = t.returnDeadline(view.Peer(from), now); isTooLate {
+		if next.returnBy, isTooLate = t.ReturnDeadline(view.Peer(from), now); isTooLate {
 			return
 		}
 	}
@@ -144,6 +144,7 @@ func (p *passing) follow(old Peer, lacksAPI bool, now time.Time) {
 	_, isListed := old.Report.KeepsUntil(p.VIP)
 	isReported := old.Alive && (isListed || old.Report.Truncated)
 	p.isConfirmed = p.isConfirmed || isReported
+	p.isRevoked = old.Failed && p.isFailover && !p.isConfirmed
 	if old.Alive {
 		p.isListed, p.mustPrompt = isReported, p.mustPrompt || p.isListed && !isReported
 	}
@@ -179,7 +180,7 @@ func (t *Tracker) checkPassing(ctx context.Context) (changed bool) {
 	if isIdle {
 		return false
 	}
-	if t.checkReturns() {
+	if t.checkReturns(ctx) {
 		t.config.Notify() // at once, because a large conntrack table takes seconds to read
 	}
 	t.probe(ctx)
@@ -224,7 +225,7 @@ func (t *Tracker) findEnded(now time.Time) (found bool) {
 				p.cause = NoSpeaker
 			}
 			hasClientsToPrompt := !p.isRunning() || len(p.failed) > 0 || p.mustPrompt
-			found = found || p.awaitsList || !p.Ending && hasClientsToPrompt
+			found = found || !p.Ending && hasClientsToPrompt
 		}
 	}
 	return found
@@ -235,17 +236,16 @@ func (t *Tracker) resetClients(connections []model.Connection, now time.Time) {
 	byVIP := model.IndexBy(connections, func(c model.Connection) netip.Addr { return c.To.Addr() })
 	for vip, all := range t.passing {
 		for _, p := range all {
-			if p.Ending && !p.awaitsList {
+			if p.Ending {
 				continue
 			}
-			p.awaitsList = false
 			t.queuePrompts(p, byVIP[vip])
 			p.Refused, p.failed = model.Sorted(slices.Concat(p.Refused, p.failed), model.PassedClient.Compare), nil
 			if p.isRunning() {
 				continue
 			}
 			p.Ending, p.endedAt, p.Refused = true, now, nil
-			isExpected := p.isPaused || p.hasReturned || p.cause == noReturn
+			isExpected := p.isPaused || p.hasReturned
 			if p.resetCount > 0 && !isExpected {
 				t.config.Ended(Reset{VIP: vip, OldHolder: cmp.Or(p.node, p.To.String()), Cause: p.cause, Connections: p.resetCount})
 			}

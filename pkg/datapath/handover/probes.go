@@ -139,9 +139,11 @@ func (t *Tracker) nextProbes(unproven []model.PassedClient, answered map[uint32]
 		}
 	}
 	recheck := now.Add(max(recheckEvery, time.Duration(len(t.passing))*recheckPerVIP))
+	isHeard := model.Memoize(func(node string) bool { return t.config.HeardWithin(node, silentAgainAfter) })
 	for _, all := range t.passing {
 		for _, p := range all {
-			if !p.isRunning() || p.isPaused || p.awaitsReturn() {
+			mustWait := p.awaitsReturn() || p.mayBeUnaware(now, isHeard)
+			if !p.isRunning() || p.isPaused || mustWait {
 				continue
 			}
 			p.hasLostPath = t.failedReads >= maxMisses

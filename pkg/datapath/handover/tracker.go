@@ -47,6 +47,8 @@ type Kernel interface {
 	AnsweredProbes() ([]uint32, error)
 	// Passed lists the open connections that this node passes on.
 	Passed() ([]model.Connection, error)
+	// RecentlyPassed is quick even if conntrack is full, but also lists the connections that have closed.
+	RecentlyPassed() ([]model.Connection, error)
 	OpenConnections(model.Frontend) (map[netip.AddrPort]int, error)
 	HasScheduler(name string) (bool, error)
 }

@@ -92,6 +92,8 @@ func (n *fakeNode) Passed() (passed []model.Connection, err error) {
 	return passed, nil
 }
 
+func (n *fakeNode) RecentlyPassed() ([]model.Connection, error) { return n.Passed() }
+
 func runOnNode(t *testing.T, test func(*testing.T, *fakeNode)) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &fakeNode{}

@@ -121,8 +121,15 @@ func (t *Table) UnprovenClients() ([]model.PassedClient, error) {
 
 // Orphans returns the connections for which an old holder has just sent a reply, but which this node does not know. Any
 // goroutine may call it.
-func (t *Table) Orphans() ([]model.Connection, error) {
-	elements, err := t.dump(orphans4, orphans6)
+func (t *Table) Orphans() ([]model.Connection, error) { return t.dumpConnections(orphans4, orphans6) }
+
+// RecentlyPassed returns the connections that this node has begun to pass on in the last five minutes. Any goroutine may call it.
+func (t *Table) RecentlyPassed() ([]model.Connection, error) {
+	return t.dumpConnections(passed4, passed6)
+}
+
+func (t *Table) dumpConnections(sets ...string) ([]model.Connection, error) {
+	elements, err := t.dump(sets...)
 	return model.Map(elements, func(e setElement) model.Connection {
 		return model.Connection{Client: netip.AddrPortFrom(e.backend, e.clientPort), To: netip.AddrPortFrom(e.addr, e.port)}
 	}), err
