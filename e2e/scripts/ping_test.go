@@ -92,17 +92,17 @@ func (w *world) hostOf(addr netip.Addr) *node {
 	return nil
 }
 
-// outsideServiceInUse returns the service for outside clients, unless it gets no new connections because of externalTrafficPolicy Local.
-func (n *node) outsideServiceInUse(f model.Frontend) model.Frontend {
-	if n.externalSYNService(f) == f {
-		return f
+// servicesForSYNs returns the virtual services that get the new connections of a frontend, from inside and outside the cluster.
+func (n *node) servicesForSYNs(f model.Frontend) []model.Frontend {
+	if service, isDSR := n.kernel.table.State().VIPs.Find(f.Addr).DivertedDSRService(f); isDSR {
+		return []model.Frontend{service.Frontend}
 	}
-	return f.Outside()
+	return []model.Frontend{f, n.externalSYNService(f)}
 }
 
 // sendsToDeadNode returns an error if a backend that the node does not reach gets new connections of a frontend.
 func (n *node) sendsToDeadNode(f model.Frontend) error {
-	for _, key := range []model.Frontend{f, n.outsideServiceInUse(f)} {
+	for _, key := range n.servicesForSYNs(f) {
 		server, _, _ := n.kernel.ipvs.VirtualService(key)
 		for _, b := range server.Backends {
 			if err := n.checkConnects(b.Addr.Addr()); b.Weight > 0 && err != nil {

@@ -165,7 +165,9 @@ func (j *packetTrace) forward(n *node, vip *model.VIP, key model.Frontend, b mod
 		return err
 	}
 	there := host.kernel.table.State().VIPs.Find(key.Addr)
-	if there != nil && key.Mark != 0 && !key.Mark.IsRange() { // each node decides by itself which ports share the services of a range
+	if _, isDSR := vip.DivertedDSRService(key.ByAddress()); isDSR {
+		key = key.ByAddress()
+	} else if there != nil && key.Mark != 0 && !key.Mark.IsRange() { // each node decides by itself which ports share the services of a range
 		key = there.LeaderOf(j.frontend).Outside()
 	}
 	decap, unwraps := there.VirtualService(key.Decap())

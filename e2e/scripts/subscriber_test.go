@@ -47,6 +47,10 @@ func (p *scriptRun) subscriberCommands() map[string]command {
 			p.locked(func() { err = p.publish(args[0]) })
 			return err
 		}),
+		"send": silentCommand("HOST", func(args []string) error {
+			p.locked(func() { p.sendFromSubscribers(args[0]) })
+			return nil
+		}),
 		"no-late-tickles": silentCommand("", p.expectNoLateTickles),
 	}
 }
@@ -189,6 +193,15 @@ func (w *world) answerTickle(s *subscriber) {
 	}
 }
 
+// sendFromSubscribers lets each subscriber of a host send one packet, as if it had been tickled.
+func (w *world) sendFromSubscribers(host string) {
+	for _, s := range w.client.subscribers {
+		if s.host == host {
+			w.answerTickle(s)
+		}
+	}
+}
+
 // subscriberOutcome tries the next packet of a subscriber, and undoes its effects.
 func (w *world) subscriberOutcome(s *subscriber) string {
 	if s.wasReset {
@@ -231,7 +244,7 @@ func (w *world) expectOutcome(want, host string) error {
 			outcomes = append(outcomes, w.subscriberOutcome(s))
 		}
 	}
-	if len(outcomes) == 0 || slices.ContainsFunc(outcomes, func(got string) bool { return got != want }) {
+	if strings.Join(model.SortedUnique(slices.Clone(outcomes), strings.Compare), ",") != want {
 		return fmt.Errorf("the subscribers are %v", outcomes)
 	}
 	return nil

@@ -98,6 +98,35 @@ func TestKernelDirectAndTunnelBackendsSeeTheClient(t *testing.T) {
 	}
 }
 
+// The usual service keeps both backends for the connections from before a failover, and new connections use only one.
+func TestKernelNewDSRConnectionsUseTheServiceForSYNs(t *testing.T) {
+	netnstest.Require(t)
+	for i, addrs := range [][]string{{"10.0.0.21", "10.0.0.22"}, {"fd00::21", "fd00::22"}} {
+		for _, forwarding := range []model.Forwarding{model.Direct, model.Tunnel} {
+			t.Run(fmt.Sprint(vips[i], " ", forwarding), func(t *testing.T) {
+				n := newNetwork(t)
+				n.forwardTo(netip.MustParseAddr(vips[i]), forwarding, addrs)
+				n.waitForBothBackends(clients[i], vips[i])
+
+				port, syns := n.services[0].Frontend, n.services[0]
+				syns.Frontend, syns.Backends = port.ForSYNs(), syns.Backends[1:]
+				n.services = append(n.services, syns)
+				state := n.state()
+				state.VIPs[0].ForwardsByDSR, state.VIPs[0].DivertedSYNs = true, []model.Frontend{port}
+				n.node.apply(state)
+				for range 4 {
+					if name, seen, err := n.client.Ask("tcp", clients[i], vips[i], 80); name != "b2" || seen != clients[i] {
+						t.Errorf("%q answered and saw %q (error: %v), want b2 and the client", name, seen, err)
+					}
+				}
+
+				n.apply()
+				n.waitForBothBackends(clients[i], vips[i])
+			})
+		}
+	}
+}
+
 // The holder may learn of a new backend before the backend's node does. Until then that node is a standby, which returns
 // the packets to the holder.
 func TestKernelAnEarlyTunnelledPacketCausesNoError(t *testing.T) {

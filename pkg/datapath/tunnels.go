@@ -117,7 +117,7 @@ func (s *applyStep) syncTunnelDecap() {
 	for _, vip := range s.want.VIPs {
 		for i := range vip.VirtualServices {
 			f := &vip.VirtualServices[i].Frontend
-			if f.Mark == 0 || f.Mark.IsRange() {
+			if !f.Mark.IsForTunnels() {
 				continue
 			}
 			want.hasSCTPPort = want.hasSCTPPort || f.Proto == model.SCTP

@@ -17,8 +17,8 @@ type vipPlanReads struct {
 	// liveness lists the keys that were looked up in Snapshot.DeadNodes.
 	liveness []string
 	// drains is true if the plan has read something that may change with Snapshot.DrainGeneration.
-	drains             bool
-	ejections, arrival bool
+	drains                           bool
+	ejections, arrival, failedHolder bool
 }
 
 // hideRecordedFacts removes the facts that vipPlanReads records from a copy of the snapshot.
@@ -26,6 +26,7 @@ func (s *Snapshot) hideRecordedFacts() {
 	s.Health = Health{}
 	s.DeadNodes = nil
 	s.Arriving = nil
+	s.FailedHolders = nil
 	s.DrainProgress = nil
 	s.KeepsSYNService = nil
 }
@@ -55,6 +56,11 @@ func (s *vipSnapshot) isArriving(vip string) bool {
 	return s.full.Arriving[vip]
 }
 
+func (s *vipSnapshot) failedHolder(vip string) FailedHolder {
+	s.reads.failedHolder = true
+	return s.full.FailedHolders[vip]
+}
+
 func (s *vipSnapshot) progressOf(drain Drain) (since time.Duration, empty bool) {
 	s.reads.drains = true
 	if s.full.DrainProgress == nil {
@@ -63,8 +69,8 @@ func (s *vipSnapshot) progressOf(drain Drain) (since time.Duration, empty bool) 
 	return s.full.DrainProgress(drain)
 }
 
-// keepsSYNService records only a positive answer, because only a plan can create such a service, and that plan has read
-// the progress of a drain. Otherwise every Transparent VIP would be planned again at each DrainGeneration.
+// keepsSYNService records only a positive answer, because only a plan can create such a service, and the next plan of that VIP
+// then asks again. Otherwise every Transparent VIP would be planned again at each DrainGeneration.
 func (s *vipSnapshot) keepsSYNService(port model.Frontend) bool {
 	keeps := s.full.KeepsSYNService != nil && s.full.KeepsSYNService(port)
 	s.reads.drains = s.reads.drains || keeps

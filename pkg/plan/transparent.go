@@ -36,23 +36,10 @@ type transparentModePlan struct {
 	clientFacingInterfaces []string
 	podTunnels             []model.PodTunnel
 	awaitedNodes           []string // see Result.AwaitedTunnels
-
-	// temporaryServiceForSYNs is the temporary IPVS service that handles new TCP connections after the VIP has moved
-	// here, or nil.
-	temporaryServiceForSYNs *model.VirtualService
-	// sendsSYNsToTemporaryService is true if new TCP connections currently go to temporaryServiceForSYNs.
-	sendsSYNsToTemporaryService bool
 }
 
 func (t *transparentModePlan) addToVIPPlan(p *VIPPlan) {
 	p.State.VirtualServices = append(p.State.VirtualServices, t.virtualServices...)
-	if t.temporaryServiceForSYNs != nil {
-		p.State.VirtualServices = append(p.State.VirtualServices, *t.temporaryServiceForSYNs)
-		p.frontendsWithTemporaryService = append(p.frontendsWithTemporaryService, t.temporaryServiceForSYNs.ByAddress())
-	}
-	if t.sendsSYNsToTemporaryService {
-		p.State.DivertedSYNs = append(p.State.DivertedSYNs, t.temporaryServiceForSYNs.ByAddress())
-	}
 	p.nodeWideState.Uplinks = append(p.nodeWideState.Uplinks, t.clientFacingInterfaces...)
 	p.nodeWideState.PodTunnels = append(p.nodeWideState.PodTunnels, t.podTunnels...)
 	if !p.nodeIsBackendOnly {

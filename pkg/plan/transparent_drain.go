@@ -7,17 +7,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// This file keeps connections alive when kubectl drain moves a VIP and terminates a pod in the same second.
-//
-// The problem is that IPVS on the new node does not know the established connections, so it chooses their backends
-// again. A terminating pod normally has weight 0, so the Maglev scheduler would choose another pod and break the
-// connection.
-//
-// To prevent that, the terminating pod keeps its weight for ArrivalPeriod. Meanwhile new connections go to a temporary
-// IPVS service without that pod, called the SYN service.
-//
-// The SYN service stays until its last connection has closed, because deleting an IPVS service ends its connections. It
-// gets the few new connections and not the many old ones, so that it can be deleted sooner.
+// This file keeps connections alive when kubectl drain moves a VIP and terminates a pod in the same second. A terminating
+// pod normally has weight 0, so the VIP's new node would choose another pod for its connections. To prevent that, the pod
+// keeps its weight for ArrivalPeriod, and new connections go to a SYN service (syn_service.go).
 
 // ArrivalPeriod is how long a terminating pod keeps its IPVS weight after a VIP has moved to this node, so that the
 // pod's established connections still hash to it. The value is a compromise:
@@ -27,36 +19,16 @@ import (
 //     to other pods, but during the period they may hash to the terminating pod and break.
 const ArrivalPeriod = 5 * time.Second
 
-// planTemporaryServiceForSYNs adds a temporary IPVS service that handles only new TCP connections, so that a
-// terminating pod can keep its old connections after the VIP has moved to this node. It applies only to the forwarding
-// mode Transparent.
-func (f *frontendPlan) planTemporaryServiceForSYNs(s *vipSnapshot, vipName string) {
-	t, port := f.transparentMode, f.virtualService.Frontend
-	// New connections are recognized by their SYN, so this cannot work for a virtual service that carries UDP.
-	if t == nil || !f.protocols.tcp || f.protocols.udp {
-		return
-	}
-
-	outside := &t.virtualServices[0]
-	syns := *outside
-	syns.Frontend = port.ForSYNs()
-	if len(f.activeDrains) > 0 && s.isArriving(vipName) && outside.TakesConnections() {
-		outside.Backends = f.withWeightForTerminatingPods(s, outside.Backends)
-		t.sendsSYNsToTemporaryService = !slices.Equal(outside.Backends, syns.Backends)
-	}
-
-	if t.sendsSYNsToTemporaryService || s.keepsSYNService(port) {
-		syns.Backends = slices.Clone(syns.Backends)
-		t.temporaryServiceForSYNs = &syns
-	}
-}
-
 // withWeightForTerminatingPods returns a copy of `backends` in which the pods that began to terminate within the last
 // ArrivalPeriod have weight 1. Their established connections then still hash to them after the VIP has moved.
 //
 // Only pods that are reached through a tunnel need this. This node already knows the connections of its local pods, and
 // masqueraded connections break in a move anyway.
-func (f *frontendPlan) withWeightForTerminatingPods(s *vipSnapshot, backends []model.Backend) []model.Backend {
+func (f *frontendPlan) withWeightForTerminatingPods(s *vipSnapshot, vipName string, backends []model.Backend) []model.Backend {
+	if !s.isArriving(vipName) {
+		return backends
+	}
+
 	backends = slices.Clone(backends)
 	for _, drain := range f.activeDrains {
 		i, found := slices.BinarySearchFunc(backends, model.Backend{Addr: drain.Backend}, model.Backend.Compare)

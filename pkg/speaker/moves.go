@@ -37,6 +37,8 @@ type moves struct {
 	reboot    rebootState
 	// arrivedVIPs has the names of the VIPs whose connections have recently moved here from another node.
 	arrivedVIPs map[string]bool
+	// failedHolders is plan.Snapshot.FailedHolders.
+	failedHolders map[string]plan.FailedHolder
 	// departures has the VIPs that are leaving this node, or have just left it, until their new holder is known.
 	departures map[netip.Addr]departure
 	// isStopping is true once a stopping speaker transfers its VIPs.
@@ -247,6 +249,7 @@ func (m *moves) update(p *pass) {
 
 func (m *moves) fillSnapshot(snapshot *plan.Snapshot) {
 	snapshot.Arriving = m.arrivedVIPs
+	snapshot.FailedHolders = m.failedHolders
 	snapshot.Finishing = m.finishingVIPNames()
 }
 

@@ -23,6 +23,7 @@ var optionalRuleFiles = []struct {
 	{"tunnels", hasTunnels, appendTunnelSizes},
 	{"transparent", func(s model.NodeState) bool { return len(s.PodTunnels) > 0 }, nil},
 	{"divert-syns", anyVIP((*model.VIP).TreatsSYNsApart), nil},
+	{"divert-dsr-syns", anyVIP(func(vip *model.VIP) bool { return vip.ForwardsByDSR && len(vip.DivertedSYNs) > 0 }), nil},
 	{"hairpin", hasHairpins, nil},
 	{"tunnel-probe", func(s model.NodeState) bool { return hasTunnels(s) || s.Encapsulates }, nil},
 	{"other-tunnels", func(s model.NodeState) bool { return hasTunnels(s) && s.OtherTunnels }, nil},

@@ -50,6 +50,9 @@ func allForwardings() model.NodeState {
 		dsr := s.VIPs.Find(addr)
 		dsr.ForwardsByDSR = true
 		dsr.VirtualServices = append(dsr.VirtualServices, virtualServices(model.Tunnel, model.Frontend{Addr: addr, Port: 81, Proto: model.TCP}.Outside())...)
+		diverted := model.Frontend{Addr: addr, Port: 82, Proto: model.TCP}
+		dsr.VirtualServices = append(dsr.VirtualServices, virtualServices(model.Direct, diverted, diverted.ForSYNs())...)
+		dsr.DivertedSYNs = append(dsr.DivertedSYNs, diverted)
 		dsr.DSRBackends = []model.DSRBackend{{Frontend: model.Frontend{Addr: addr, Port: 443, Proto: model.TCP}, BlocksLocalClients: true}}
 		dsr.VirtualServices[0].Backends = []model.Backend{{Addr: netip.AddrPortFrom(s.TunnelPeers[i], 80), Weight: 1, Forwarding: model.Direct}}
 		s.Untracked = append(slices.Clone(s.Untracked), tcp)

@@ -206,6 +206,13 @@ func TraitsOf(f *v1alpha1.Frontend) Traits {
 	}
 }
 
+// SchedulesMovedConnections reports whether a VIP's new holder may choose a backend for the established connections of a
+// frontend. Otherwise it passes them to the old holder, or the service proxy gets them.
+func SchedulesMovedConnections(f *v1alpha1.Frontend) bool {
+	masquerades := f.Forwarding == "" || f.Forwarding == v1alpha1.ForwardMasquerade
+	return !f.IsDelegated() && (!masquerades || !HasPodBackends(f))
+}
+
 // ConnectionsSurviveMove reports whether the settings of a VIP allow its established connections to continue when their
 // packets start to arrive at another node.
 func ConnectionsSurviveMove(vip *v1alpha1.VIP) bool {

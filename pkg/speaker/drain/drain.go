@@ -296,7 +296,7 @@ func (d *Tracker) countConnections() error {
 	d.mu.Unlock()
 
 	for frontend := range frontends {
-		counts, err := d.ipvs.Connections(frontend)
+		counts, err := d.connectionsOfPort(frontend)
 		if err != nil {
 			return err
 		}

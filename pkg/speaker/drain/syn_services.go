@@ -64,6 +64,23 @@ func (d *Tracker) KeepsSYNService(port model.Frontend) bool {
 	return len(d.synServices) > 0 && (d.synServices[port] != nil || d.synServices[ipvs.Key(port.ForSYNs())] != nil)
 }
 
+// connectionsOfPort returns the number of connections of each backend, including those in the port's SYN service.
+func (d *Tracker) connectionsOfPort(port model.Frontend) (map[netip.AddrPort]int, error) {
+	counts, err := d.ipvs.Connections(port)
+	d.mu.Lock()
+	service := d.synServices[port]
+	d.mu.Unlock()
+	if service == nil || err != nil {
+		return counts, err
+	}
+
+	more, err := d.ipvs.Connections(service.frontend)
+	for backend := range counts {
+		counts[backend] += more[backend]
+	}
+	return counts, err
+}
+
 // pruneIdleSYNServices forgets the extra IPVS services for new connections (SYN services) that are no longer used: they
 // have no open connections and receive no new ones. The next plan removes them from the kernel.
 func (d *Tracker) pruneIdleSYNServices() error {

@@ -1,0 +1,79 @@
+package plan
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/plan/vipinfo"
+)
+
+// This file handles the connections to the backends on a holder that has just failed. Like a handover, it lets them wait
+// in case the node has only paused, and resets them if the node does not return. It applies where the new holder
+// chooses the backend of an established connection again, as with Transparent and DSR.
+
+// FailedHolder is the node from which a VIP has failed over within the last ArrivalPeriod.
+type FailedHolder struct {
+	Node string
+	// IsSilent is true if the node's backends get no new connections, even if the node does not count as dead yet.
+	IsSilent bool
+	// IsLost is true if the node has not returned in time.
+	IsLost bool
+}
+
+// backendsOn returns the serving backends on a node.
+func (f *frontendPlan) backendsOn(node string) map[netip.AddrPort]bool {
+	found := map[netip.AddrPort]bool{}
+	for _, b := range f.hostsToPing {
+		if b.Host == node {
+			found[b.Addr] = true
+		}
+	}
+	return found
+}
+
+// keepBackendsOfFailedHolder gives the holder's backends their weight in the service for established connections, and
+// weight 0 in the one for SYNs. It changes nothing if no other backend takes connections.
+func (f *frontendPlan) keepBackendsOfFailedHolder(holder FailedHolder, moved, syns *model.VirtualService) {
+	isOnHolder := f.backendsOn(holder.Node)
+	kept, rest := slices.Clone(moved.Backends), *syns
+	rest.Backends = slices.Clone(syns.Backends)
+	for i, b := range kept {
+		if !isOnHolder[b.Addr] || b.Forwarding == model.Masquerade {
+			continue
+		}
+		kept[i].Weight = max(b.Weight, f.weightsOfDeadBackends[b.Addr])
+		if holder.IsSilent {
+			rest.Backends[i].Weight = 0
+		}
+	}
+
+	if rest.TakesConnections() {
+		moved.Backends, syns.Backends = kept, rest.Backends
+	}
+}
+
+// removeBackendsOfLostHolder removes the backends of a dead holder that has not returned in time. IPVS then forgets the
+// connections that it has sent there since the failover, and other backends reset them. With weight 0 they would hang.
+// Masquerade to pods does not need that, because the handover resets its connections.
+func (f *frontendPlan) removeBackendsOfLostHolder(s *vipSnapshot, vipName string, frontend *v1alpha1.Frontend) {
+	if len(f.weightsOfDeadBackends) == 0 || !vipinfo.SchedulesMovedConnections(frontend) {
+		return
+	}
+	holder := s.failedHolder(vipName)
+	if !holder.IsLost {
+		return
+	}
+
+	isOnHolder := f.backendsOn(holder.Node)
+	remove := func(service *model.VirtualService) {
+		service.Backends = slices.DeleteFunc(slices.Clone(service.Backends), func(b model.Backend) bool {
+			return isOnHolder[b.Addr] && f.weightsOfDeadBackends[b.Addr] > 0
+		})
+	}
+	remove(&f.virtualService)
+	if f.transparentMode != nil {
+		remove(&f.transparentMode.virtualServices[0])
+	}
+}
