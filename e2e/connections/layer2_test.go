@@ -1,6 +1,7 @@
 package connections
 
 import (
+	"errors"
 	"fmt"
 	"net/netip"
 	"os"
@@ -8,8 +9,10 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/utils/ptr"
 
 	"github.com/fairlead/fairlead/e2e/cluster"
+	"github.com/fairlead/fairlead/e2e/lab/topology"
 	"github.com/fairlead/fairlead/e2e/lab/traffic"
 )
 
@@ -164,25 +167,50 @@ func killHolder(r *run) {
 	r.checkUntil("standbys have taken over", recovered(), takeover...)
 }
 
-// pauseHolder first stops the whole machine. That is too short for this lab's failover timeout, so the link then fails for longer.
+// pauseHolder lets the holder's switch port pass nothing, as for a paused virtual machine. The first pause is shorter than this
+// lab's failover timeout, and the second is longer.
 func pauseHolder(r *run) {
-	// Both steps race a deadline of the product, which a busy lab misses: the failover timeout, and the 1.8 s in which n1 must return.
+	// The speaker of n1 has about a second to answer after its pause, and needs longer if the lab is short of CPU time.
 	if os.Getenv("FAIRLEAD_STRICT") == "" {
 		r.t.Skip("needs a quiet machine: run make soak, or set FAIRLEAD_STRICT=1")
 	}
 
-	r.fault(cluster.FreezeSpeaker, "n1")
-	r.fault(cluster.CutLAN, "n1")
-	time.Sleep(1600 * time.Millisecond)
-	r.fault(cluster.Heal, "n1")
+	r.pausePort("n1", 1600*time.Millisecond)
 	r.checkUntil("the holder has paused", recovered())
 
-	r.fault(cluster.CutLAN, "n1")
-	_, err := r.Holder(r.ctx, r.mode("masquerade").addresses[0], "n1")
-	r.must(err)
-	r.fault(cluster.Reconnect, "n1")
+	epoch := r.epochOf("n1")
+	r.until(func() error {
+		if r.pausePort("n1", r.failoverTimeout+600*time.Millisecond); r.epochOf("n1") == epoch {
+			return errors.New("no standby has marked n1 as failed during its pause")
+		}
+		return nil
+	})
 	r.awaitMove()
-	r.checkUntil("it has returned just after a failover", recovered(), with(pausedBackends, shortFailure...)...)
+	r.checkUntil("it has returned just after a failover", recovered(), shortPause...)
+}
+
+// The kernel ends the pause, because the commands of a busy lab take longer than a holder has for its return.
+const pauseRules = `table bridge pause {
+	set ports { type ifname; flags timeout; elements = { %q timeout %dms }; }
+	chain from { type filter hook prerouting priority 0; iifname @ports drop; }
+	chain toward { type filter hook postrouting priority 0; oifname @ports drop; }
+}`
+
+// pausePort drops all packets from and to a node for some time, and returns a second later.
+func (r *run) pausePort(node string, duration time.Duration) {
+	r.t.Helper()
+	_, err := r.Output(r.ctx, topology.Fabric, "nft", fmt.Sprintf(pauseRules, topology.Port(node), duration.Milliseconds()))
+	r.must(err)
+	time.Sleep(duration + time.Second)
+	r.shell(topology.Fabric, "nft delete table bridge pause")
+}
+
+// epochOf returns the identity in a node's heartbeat, or "" if a peer has marked the node as failed.
+func (r *run) epochOf(node string) string {
+	r.t.Helper()
+	heartbeat, err := r.Heartbeat(r.ctx, node)
+	r.must(err)
+	return ptr.Deref(heartbeat.Spec.HolderIdentity, "")
 }
 
 // changeSelector is a blue-green release: the old pods leave their Services, and keep running.

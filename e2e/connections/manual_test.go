@@ -67,8 +67,8 @@ var playedEvents = []playedEvent{
 	},
 	{
 		event: "The holder pauses briefly, and the VIP moves", modes: layer2Modes,
-		source:     `"it has returned just after a failover", recovered(), with(pausedBackends, shortFailure...)...)`,
-		exceptions: with(pausedBackends, shortFailure...),
+		source:     `"it has returned just after a failover", recovered(), shortPause...)`,
+		exceptions: shortPause,
 	},
 	{
 		event: "The holder's speaker crashes, and the VIP moves", modes: layer2Modes,
