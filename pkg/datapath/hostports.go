@@ -204,11 +204,7 @@ func (s *applyStep) withoutLocalHostPorts(vips model.VIPs) model.VIPs {
 		if len(changed) == 0 || changed[len(changed)-1].Addr != vip.Addr {
 			changed = append(changed, vip.WithVirtualServices(slices.Clone(vip.VirtualServices)))
 		}
-		services := changed[len(changed)-1].VirtualServices
-		i, _ := slices.BinarySearchFunc(services, own.Frontend, model.VirtualService.Compare)
-		if others := withoutBackend(services[i], own.Backend); others.TakesConnections() {
-			services[i] = others
-		}
+		avoidOwnBackend(changed[len(changed)-1], own)
 	}
 
 	for i, vip := range changed {
@@ -219,6 +215,23 @@ func (s *applyStep) withoutLocalHostPorts(vips model.VIPs) model.VIPs {
 		}
 	}
 	return vips.With(changed...)
+}
+
+// avoidOwnBackend keeps the new connections of a port from this node's backend, unless no other backend takes them. It
+// modifies the virtual services of vip.
+func avoidOwnBackend(vip *model.VIP, own model.OwnBackend) {
+	frontends := []model.Frontend{own.Frontend}
+	if forSYNs, isDiverted := vip.DivertedDSRService(own.Frontend); isDiverted {
+		frontends = []model.Frontend{forSYNs.Frontend, own.Frontend}
+	}
+	for _, frontend := range frontends {
+		i, _ := slices.BinarySearchFunc(vip.VirtualServices, frontend, model.VirtualService.Compare)
+		others := withoutBackend(vip.VirtualServices[i], own.Backend)
+		if !others.TakesConnections() {
+			return
+		}
+		vip.VirtualServices[i] = others
+	}
 }
 
 // withoutBackend returns a copy of service that sends no new connections to backend. A TCP backend gets weight 0, so

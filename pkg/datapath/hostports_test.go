@@ -47,6 +47,26 @@ func TestOnlyAFrontendThatCollidesWithAHostPortIsRedirected(t *testing.T) {
 	})
 }
 
+func TestTheServiceForSYNsDecidesAboutTheOwnHostPort(t *testing.T) {
+	const own, failed, other = "10.87.0.1:80", "10.87.0.2:80", "10.87.0.3:80"
+	for name, test := range map[string]struct {
+		forSYNs []string
+		want    uint16
+	}{"another backend takes SYNs": {[]string{own, other}, 0}, "only the own backend does": {[]string{own}, 1}} {
+		usual, syns := virtualService(vip4, 80, own, failed), virtualService(vip4, 80, test.forSYNs...)
+		syns.Frontend = usual.ForSYNs()
+		vip := model.Serving(usual, syns)[0]
+		vip.ForwardsByDSR, vip.DivertedSYNs = true, []model.Frontend{usual.Frontend}
+
+		avoidOwnBackend(vip, model.OwnBackend{Frontend: usual.Frontend, Backend: netip.MustParseAddrPort(own)})
+		for _, service := range vip.VirtualServices {
+			if got := service.Backends[0].Weight; got != test.want {
+				t.Errorf("%s: the own backend has weight %d in %v, want %d", name, got, service.Frontend, test.want)
+			}
+		}
+	}
+}
+
 func TestANodeLeavesItsOwnHostPortOut(t *testing.T) {
 	const own, other = "10.87.0.1:8080", "10.87.0.2:8080"
 	for name, test := range map[string]struct {

@@ -18,8 +18,8 @@ type FailedHolder struct {
 	Node string
 	// IsSilent is true if the node's backends get no new connections, even if the node does not count as dead yet.
 	IsSilent bool
-	// IsLost is true if the node has not returned in time.
-	IsLost bool
+	// IsOverdue is true once the time for the node's return has passed.
+	IsOverdue bool
 }
 
 // backendsOn returns the serving backends on a node.
@@ -54,26 +54,34 @@ func (f *frontendPlan) keepBackendsOfFailedHolder(holder FailedHolder, moved, sy
 	}
 }
 
-// removeBackendsOfLostHolder removes the backends of a dead holder that has not returned in time. IPVS then forgets the
+// removeBackendsOfLostHolder removes the backends of a holder that has not returned in time. IPVS then forgets the
 // connections that it has sent there since the failover, and other backends reset them. With weight 0 they would hang.
 // Masquerade to pods does not need that, because the handover resets its connections.
 func (f *frontendPlan) removeBackendsOfLostHolder(s *vipSnapshot, vipName string, frontend *v1alpha1.Frontend) {
-	if len(f.weightsOfDeadBackends) == 0 || !vipinfo.SchedulesMovedConnections(frontend) {
+	if len(f.weightsOfDeadBackends) == 0 || !vipinfo.SchedulesMovedConnections(frontend) || f.removalMovesMostConnections() {
 		return
 	}
 	holder := s.failedHolder(vipName)
-	if !holder.IsLost {
+	if !holder.IsOverdue {
 		return
 	}
 
+	// A node that has returned may be marked as failed for a little longer, but its backends work.
+	isDown := holder.IsSilent || s.deadNode(holder.Node) != ""
 	isOnHolder := f.backendsOn(holder.Node)
-	remove := func(service *model.VirtualService) {
-		service.Backends = slices.DeleteFunc(slices.Clone(service.Backends), func(b model.Backend) bool {
-			return isOnHolder[b.Addr] && f.weightsOfDeadBackends[b.Addr] > 0
-		})
+	isLost := func(b model.Backend) bool {
+		_, isAvoided := f.weightsOfDeadBackends[b.Addr]
+		isUnreachable := isDown || s.isPrimaryIPDown(b.Addr.Addr())
+		return isOnHolder[b.Addr] && isAvoided && isUnreachable
 	}
-	remove(&f.virtualService)
+	f.virtualService.Backends = slices.DeleteFunc(slices.Clone(f.virtualService.Backends), isLost)
 	if f.transparentMode != nil {
-		remove(&f.transparentMode.virtualServices[0])
+		outside := &f.transparentMode.virtualServices[0]
+		outside.Backends = slices.DeleteFunc(slices.Clone(outside.Backends), isLost)
 	}
+}
+
+// removalMovesMostConnections reports whether the scheduler is sh or dh, whose whole table changes with each backend.
+func (f *frontendPlan) removalMovesMostConnections() bool {
+	return f.virtualService.Scheduler.Slots() > 0 && f.virtualService.Scheduler.Name != model.Maglev.Name
 }

@@ -47,7 +47,7 @@ func weightsByService(vip *model.VIP) string {
 
 func TestTheBackendsOfAFailedHolder(t *testing.T) {
 	const transparent, direct, masquerade = v1alpha1.ForwardTransparent, v1alpha1.ForwardDirect, v1alpha1.ForwardMasquerade
-	silent, lost := FailedHolder{IsSilent: true}, FailedHolder{IsSilent: true, IsLost: true}
+	silent, lost := FailedHolder{IsSilent: true}, FailedHolder{IsSilent: true, IsOverdue: true}
 	alive := func(*Snapshot) {}
 	dead := func(s *Snapshot) { s.DeadNodes = map[string]string{"n1": "n1"} }
 	deadAndDiverted := func(s *Snapshot) {
@@ -70,6 +70,15 @@ func TestTheBackendsOfAFailedHolder(t *testing.T) {
 		"DSR keeps them":                       {direct, FailedHolder{}, func(s *Snapshot) { s.Nodes[0].Revoked = true }, "plain [1 1], SYNs [0 1], diverted"},
 		"DSR loses them":                       {direct, lost, deadAndDiverted, "plain [1], SYNs [0 1], diverted"},
 		"the handover has those of Masquerade": {masquerade, lost, dead, "plain [0 1]"},
+		"its speaker responds, but it is dead": {transparent, FailedHolder{IsOverdue: true}, deadAndDiverted, "plain [1], outside [1], SYNs [0 1], diverted"},
+		"it has returned, but is still revoked": {direct, FailedHolder{IsOverdue: true}, func(s *Snapshot) {
+			s.Nodes[0].Revoked = true
+			s.KeepsSYNService = func(model.Frontend) bool { return true }
+		}, "plain [1 1], SYNs [0 1], diverted"},
+		"sh would move the other connections": {direct, lost, func(s *Snapshot) {
+			deadAndDiverted(s)
+			s.VIPs[0].Spec.Frontends[0].Scheduler = "sh"
+		}, "plain [0 1], SYNs [0 1]"},
 		"no other backend works": {transparent, silent, func(s *Snapshot) { s.DeadNodes = map[string]string{"n3": "n3"} },
 			"plain [1 0], outside [1 0]"},
 	} {

@@ -37,7 +37,7 @@ func (f *frontendPlan) serviceForMovedConnections() *model.VirtualService {
 		return nil
 	case f.transparentMode != nil:
 		return &f.transparentMode.virtualServices[0]
-	case f.usesDSR && !f.protocols.matchedByFirewallMark && f.virtualService.Scheduler.Slots() > 0:
+	case f.usesDSR && !f.protocols.matchedByFirewallMark:
 		return &f.virtualService
 	}
 	return nil
@@ -52,13 +52,14 @@ func (f *frontendPlan) planSYNService(s *vipSnapshot, vipName string) {
 
 	syns := *moved
 	syns.Frontend = port.ForSYNs()
-	syns.Persistence = 0 // see markedServicesFor
+	syns.Persistence = 0 // the hash provides session affinity: see markedServicesFor
 	exists := s.keepsSYNService(port)
 	if len(f.activeDrains) > 0 && f.transparentMode != nil && moved.TakesConnections() {
 		moved.Backends = f.withWeightForTerminatingPods(s, vipName, moved.Backends)
 	}
 	holder := s.failedHolder(vipName)
-	if holder.Node != "" && (exists || !holder.IsLost) {
+	mayWait := holder.Node != "" && moved.Scheduler.Name == model.Maglev.Name
+	if mayWait && (exists || !holder.IsOverdue) {
 		f.keepBackendsOfFailedHolder(holder, moved, &syns)
 	}
 

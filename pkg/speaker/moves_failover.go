@@ -1,6 +1,7 @@
 package speaker
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -15,11 +16,15 @@ import (
 // service. With more, those writes would keep new connections from the healthy backends for too long.
 const maxBackendsToAwait = 1000
 
+// recoversWithin is how long a failed holder may still count as dead after its speaker is heard.
+const recoversWithin = 1500 * time.Millisecond
+
 // failover is the takeover of a VIP from a failed node that may have backends. pkg/plan/failed_holder.go has the effects.
 type failover struct {
 	from string
-	// returnBy is that node's deadline to return, or zero once it has returned.
+	// returnBy is that node's deadline to return. isAway is true until its speaker is heard again.
 	returnBy time.Time
+	isAway   bool
 	// waits is false if the VIP exceeds maxBackendsToAwait.
 	waits bool
 }
@@ -38,15 +43,14 @@ func (m *moves) followFailedHolders(p *pass) {
 		}
 
 		age, isNew := p.now.Sub(r.movedHereAt), was.failover.from == ""
-		if p.status.Peers.Find(r.failover.from).HeardWithin(age) {
-			r.failover.returnBy = time.Time{}
+		if r.failover.isAway && p.status.Peers.Find(r.failover.from).HeardWithin(age) {
+			r.failover.isAway = false
+			r.failover.returnBy = p.now.Add(max(recoversWithin, r.failover.returnBy.Sub(p.now)))
 		}
-		isAway := !r.failover.returnBy.IsZero()
-		isLost := isAway && !p.now.Before(r.failover.returnBy)
 
-		// IPVS changes for a silent node wait for the next reconcile, so that they do not delay the gratuitous ARP.
-		if r.failover.waits || isLost {
-			m.failedHolders[r.vip.Name] = plan.FailedHolder{Node: r.failover.from, IsSilent: isAway && !isNew, IsLost: isLost}
+		// A node is not reported as silent in the first reconcile, so that needless IPVS changes do not delay the gratuitous ARP.
+		if isOverdue := !p.now.Before(r.failover.returnBy); r.failover.waits || isOverdue {
+			m.failedHolders[r.vip.Name] = plan.FailedHolder{Node: r.failover.from, IsSilent: r.failover.isAway && !isNew, IsOverdue: isOverdue}
 		}
 		if isNew {
 			p.requeueAfter(time.Millisecond)
@@ -81,7 +85,7 @@ func (m *moves) startFailovers(p *pass) {
 		if waits {
 			backends += more
 		}
-		taken[i].failover = failover{from: last.From, returnBy: returnBy, waits: waits}
+		taken[i].failover = failover{from: last.From, returnBy: cmp.Or(returnBy, p.now.Add(recoversWithin)), isAway: !returnBy.IsZero(), waits: waits}
 	}
 }
 

@@ -24,7 +24,7 @@ const (
 	// returnTimeouts is how many failover timeouts the new holder waits for the old one after the first, and maxReturnWait limits that
 	// time. With less, a short pause breaks connections. With more, clients wait longer for their reset after a real failure.
 	returnTimeouts, maxReturnWait = 4.5, 1800 * time.Millisecond
-	// maxMissesAfterWait replaces maxMisses for the first probes after that wait, so that no client hangs for more than 4 s.
+	// maxMissesAfterWait replaces maxMisses for the first probes after that wait, so that a broken path ends in a reset within 4 s.
 	maxMissesAfterWait = 6
 	// silentAgainAfter is after how long without a sign of life a returned holder is probed anyway. Keepalives may be a second apart.
 	silentAgainAfter = 2 * time.Second
