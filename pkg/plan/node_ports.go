@@ -39,35 +39,39 @@ func (s *Snapshot) nodePortBackendFilter(frontend *v1alpha1.Frontend) func(nodei
 	}
 }
 
-// bypassedNodePorts describes the NodePorts that a frontend does not use, because fallBackFromNodePortsToPods sends
-// its traffic directly to the pods.
-type bypassedNodePorts struct {
-	// otherNodeEndpoints lists the NodePorts of the other nodes, which are all unusable at present. The frontend
-	// switches from the pods back to NodePorts when one of them becomes usable.
+// nodePortFallback describes the endpoints that a frontend does not use while the NodePorts of all other nodes are
+// unusable. The speaker pings their nodes, so that the frontend can switch to them.
+type nodePortFallback struct {
+	// otherNodeEndpoints lists the NodePorts of the other nodes, if the frontend sends its traffic directly to the pods.
+	// It switches back to NodePorts when one of them becomes usable.
 	otherNodeEndpoints []endpointInfo
-	forwardingProblem  error
+	// podsOnDeadNodes lists the pods, if the frontend keeps its NodePorts because all pods are on dead nodes. Such a node
+	// may have been pinged only at its primary IP address, and its pods may still respond on a second network.
+	podsOnDeadNodes   []endpointInfo
+	forwardingProblem error
 }
 
 // fallBackFromNodePortsToPods returns a copy of the frontend that has pods instead of NodePorts as backends, if only
 // this node's NodePort is left. Otherwise it returns `frontend` unchanged.
 //
 // The reason is that IPVS cannot send to its own node's NodePort: the packets have already passed kube-proxy's rules.
-func (s *vipSnapshot) fallBackFromNodePortsToPods(vip netip.Addr, frontend *v1alpha1.Frontend) (*v1alpha1.Frontend, bypassedNodePorts) {
+func (s *vipSnapshot) fallBackFromNodePortsToPods(vip netip.Addr, frontend *v1alpha1.Frontend) (*v1alpha1.Frontend, nodePortFallback) {
 	if !vipinfo.HasNodePortBackends(frontend) || frontend.IsDelegated() {
-		return frontend, bypassedNodePorts{}
+		return frontend, nodePortFallback{}
 	}
 
 	others, err := s.endpointsOf(vip, frontend)
 	serves := func(ep endpointInfo) bool { return s.prefersNodePortToPods(frontend, ep) }
 	if err != nil || slices.ContainsFunc(others, serves) {
-		return frontend, bypassedNodePorts{}
+		return frontend, nodePortFallback{}
 	}
 
 	isSelf := func(node nodeinfo.Node) bool { return node.Name == s.Node }
 	// The error can be ignored, because the call of endpointsOf above has already validated the node selector.
 	own, _ := s.endpointsForMatchingNodes(vip, frontend, uint16(frontend.NodePort), isSelf)
-	if !s.canServeWithoutOtherNodePorts(frontend, own, others) {
-		return frontend, bypassedNodePorts{}
+	withPods := vipinfo.NodesWithServingPods(s.Slices(vipinfo.ServiceOf(frontend)))
+	if !s.canServeWithoutOtherNodePorts(frontend, withPods, own, others) {
+		return frontend, nodePortFallback{}
 	}
 
 	direct := frontend.DeepCopy()
@@ -77,14 +81,21 @@ func (s *vipSnapshot) fallBackFromNodePortsToPods(vip netip.Addr, frontend *v1al
 	// The pool's health check was configured for the NodePort, so do not send it to the pods.
 	direct.HealthCheck = nil
 
+	maps.DeleteFunc(withPods, func(node string, _ bool) bool { return s.deadNode(node) != "" })
+	if len(withPods) == 0 {
+		pods, _ := s.endpointsOf(vip, direct) // only a node selector can be invalid, and direct has none
+		return frontend, nodePortFallback{podsOnDeadNodes: pods}
+	}
+
 	_, problem := s.forwardingMode(frontend, slices.Concat(others, own))
-	return direct, bypassedNodePorts{otherNodeEndpoints: others, forwardingProblem: problem}
+	return direct, nodePortFallback{otherNodeEndpoints: others, forwardingProblem: problem}
 }
 
 // canServeWithoutOtherNodePorts reports whether the frontend would work with this node's NodePort as its only backend.
-func (s *vipSnapshot) canServeWithoutOtherNodePorts(frontend *v1alpha1.Frontend, ownNodePort, otherNodePorts []endpointInfo) bool {
-	withPods := vipinfo.NodesWithServingPods(s.Slices(vipinfo.ServiceOf(frontend)))
-	maps.DeleteFunc(withPods, func(node string, _ bool) bool { return s.deadNode(node) != "" })
+// withPods has the nodes with serving pods.
+func (s *vipSnapshot) canServeWithoutOtherNodePorts(
+	frontend *v1alpha1.Frontend, withPods map[string]bool, ownNodePort, otherNodePorts []endpointInfo,
+) bool {
 	if len(withPods) == 0 || (vipinfo.HasLocalTrafficPolicy(frontend) && !withPods[s.Node]) {
 		return false
 	}
