@@ -36,11 +36,11 @@ func (b *clientBatch) sendPrompts(ctx context.Context) {
 			wasReady(c.frontend.Addr())
 		}
 	})
-	b.send(ctx, b.carries)
+	b.send(ctx, b.mayTickle)
 	check.Wait()
 
 	b.clients = b.clientsToRepeat(wasReady)
-	b.sendOnceReady(ctx, isReady, b.carries)
+	b.sendOnceReady(ctx, isReady, b.mayTickle)
 }
 
 // linkCheckLasts is how long the result of a link's probe counts for all its VIPs. It limits the rate of ARP requests.
@@ -91,5 +91,5 @@ func (t *Tickler) handleReminders(ctx context.Context, vips []*model.VIP) {
 			b.add(c)
 		}
 	})
-	b.sendInBackground(ctx, func() { b.send(ctx, t.Keeps) })
+	b.sendInBackground(ctx, func() { b.send(ctx, t.mayTickleAsOldHolder) })
 }
