@@ -29,6 +29,14 @@ type tableEntry struct {
 
 func (e tableEntry) ipvsBackend() netip.AddrPort { return cmp.Or(e.passedTo, e.Backend) }
 
+// listedBackend returns the backend as its virtual service lists it. The service of a port range lists port 0.
+func (e tableEntry) listedBackend() netip.AddrPort {
+	if e.service.Mark.IsRange() {
+		return netip.AddrPortFrom(e.Backend.Addr(), 0)
+	}
+	return e.ipvsBackend()
+}
+
 func (e tableEntry) isBalanced() bool { return e.service.Addr.IsValid() }
 
 func (t *connectionTable) find(client, to netip.AddrPort) (tableEntry, bool) {
@@ -54,7 +62,7 @@ func (t *connectionTable) remove(match func(tableEntry) bool) {
 func (t *connectionTable) syncWithIPVS(servers *ipvs.Fake, hasLeft func(vip netip.Addr) bool) {
 	t.remove(func(e tableEntry) bool {
 		server, _, _ := servers.VirtualService(e.service)
-		return e.isBalanced() && !slices.ContainsFunc(server.Backends, func(b model.Backend) bool { return b.Addr == e.ipvsBackend() })
+		return e.isBalanced() && !slices.ContainsFunc(server.Backends, func(b model.Backend) bool { return b.Addr == e.listedBackend() })
 	})
 	for _, key := range t.counted {
 		servers.Connect(key.service, key.backend, 0)
@@ -62,8 +70,8 @@ func (t *connectionTable) syncWithIPVS(servers *ipvs.Fake, hasLeft func(vip neti
 	t.counted = nil
 	for _, e := range t.entries {
 		if e.isBalanced() && (e.counted || hasLeft(e.To.Addr())) {
-			t.counted = append(t.counted, backendKey{e.service, e.Backend})
-			servers.Connect(e.service, e.Backend, 1)
+			t.counted = append(t.counted, backendKey{e.service, e.listedBackend()})
+			servers.Connect(e.service, e.listedBackend(), 1)
 		}
 	}
 }
@@ -87,6 +95,11 @@ func (n *node) scheduleOn(service model.Frontend, client netip.AddrPort) (entry 
 	f := service.ByAddress()
 	entry.Connection = model.Connection{Client: client, To: netip.AddrPortFrom(f.Addr, f.Port), SourceIP: n.sourceIP(f.Addr), Replied: true}
 	vip := n.kernel.table.State().VIPs.Find(f.Addr)
+	if vip != nil && service.Mark == 0 { // chain mark-port-range
+		if marked, isRange := vip.MarkedService(vip.LeaderOf(f), model.Mark.IsRange); isRange {
+			service = marked.Frontend
+		}
+	}
 	server, _, _ := n.kernel.ipvs.VirtualService(service)
 	isOutside := client.Addr() == outsideAddress(f.Addr)
 	if vip.UsesServiceProxy(f) { // any address stands for the choice of this node's kube-proxy
@@ -97,6 +110,7 @@ func (n *node) scheduleOn(service model.Frontend, client netip.AddrPort) (entry 
 		return entry, false
 	}
 	backend := chooseByHash(client, server.Backends)
+	backend.Addr = netip.AddrPortFrom(backend.Addr.Addr(), cmp.Or(backend.Addr.Port(), f.Port))
 	sees := func(source model.SNATSource) bool {
 		return slices.Contains(vip.SNATs, model.SNAT{VIP: f.Addr, Proto: f.Proto, Backend: backend.Addr, Source: source})
 	}

@@ -60,7 +60,7 @@ func (t tickleKernel) OpenConnections(f model.Frontend) (map[netip.AddrPort]int,
 	counts := map[netip.AddrPort]int{}
 	for _, e := range t.entries() {
 		if e.service == f {
-			counts[e.Backend]++
+			counts[e.listedBackend()]++
 		}
 	}
 	return counts, nil
