@@ -47,8 +47,19 @@ type nodePortFallback struct {
 	otherNodeEndpoints []endpointInfo
 	// podsOnDeadNodes lists the pods, if the frontend keeps its NodePorts because all pods are on dead nodes. Such a node
 	// may have been pinged only at its primary IP address, and its pods may still respond on a second network.
-	podsOnDeadNodes   []endpointInfo
+	podsOnDeadNodes []endpointInfo
+	// podNodes limits the pods to those on some nodes, unless it is nil. With externalTrafficPolicy Local, a NodePort leads
+	// only to the pods of its own node.
+	podNodes          map[string]bool
 	forwardingProblem error
+}
+
+// withoutExcludedPods removes the endpoints that podNodes excludes.
+func (f nodePortFallback) withoutExcludedPods(endpoints []endpointInfo) []endpointInfo {
+	if f.podNodes == nil {
+		return endpoints
+	}
+	return slices.DeleteFunc(endpoints, func(ep endpointInfo) bool { return !f.podNodes[ep.nodeName] })
 }
 
 // fallBackFromNodePortsToPods returns a copy of the frontend that has pods instead of NodePorts as backends, if only
@@ -70,7 +81,7 @@ func (s *vipSnapshot) fallBackFromNodePortsToPods(vip netip.Addr, frontend *v1al
 	// The error can be ignored, because the call of endpointsOf above has already validated the node selector.
 	own, _ := s.endpointsForMatchingNodes(vip, frontend, uint16(frontend.NodePort), isSelf)
 	withPods := vipinfo.NodesWithServingPods(s.Slices(vipinfo.ServiceOf(frontend)))
-	if !s.canServeWithoutOtherNodePorts(frontend, withPods, own, others) {
+	if len(withPods) == 0 || !canServeWithoutOtherNodePorts(frontend, withPods[s.Node], own, others) {
 		return frontend, nodePortFallback{}
 	}
 
@@ -81,28 +92,34 @@ func (s *vipSnapshot) fallBackFromNodePortsToPods(vip netip.Addr, frontend *v1al
 	// The pool's health check was configured for the NodePort, so do not send it to the pods.
 	direct.HealthCheck = nil
 
+	var fallback nodePortFallback
+	if vipinfo.HasLocalTrafficPolicy(frontend) && !withPods[s.Node] {
+		// The pods behind a NodePort never see the client's IP, so this node may reach them directly without a loss.
+		direct = withClusterPolicy(direct)
+		fallback.podNodes = model.SetOf(model.Map(others, endpointInfo.nodeNameOrIP))
+		withPods = maps.Clone(fallback.podNodes)
+	}
+
 	maps.DeleteFunc(withPods, func(node string, _ bool) bool { return s.deadNode(node) != "" })
 	if len(withPods) == 0 {
 		pods, _ := s.endpointsOf(vip, direct) // only a node selector can be invalid, and direct has none
-		return frontend, nodePortFallback{podsOnDeadNodes: pods}
+		return frontend, nodePortFallback{podsOnDeadNodes: fallback.withoutExcludedPods(pods)}
 	}
 
-	_, problem := s.forwardingMode(frontend, slices.Concat(others, own))
-	return direct, nodePortFallback{otherNodeEndpoints: others, forwardingProblem: problem}
+	fallback.otherNodeEndpoints = others
+	_, fallback.forwardingProblem = s.forwardingMode(frontend, slices.Concat(others, own))
+	return direct, fallback
 }
 
-// canServeWithoutOtherNodePorts reports whether the frontend would work with this node's NodePort as its only backend.
-// withPods has the nodes with serving pods.
-func (s *vipSnapshot) canServeWithoutOtherNodePorts(
-	frontend *v1alpha1.Frontend, withPods map[string]bool, ownNodePort, otherNodePorts []endpointInfo,
-) bool {
-	if len(withPods) == 0 || (vipinfo.HasLocalTrafficPolicy(frontend) && !withPods[s.Node]) {
-		return false
-	}
+// canServeWithoutOtherNodePorts reports whether the frontend's settings let this node send to the pods itself. hasPod is
+// true if this node has a serving pod.
+func canServeWithoutOtherNodePorts(frontend *v1alpha1.Frontend, hasPod bool, ownNodePort, otherNodePorts []endpointInfo) bool {
 	if vipinfo.HasLocalTrafficPolicy(frontend) && len(otherNodePorts) == 0 {
-		return true
+		return hasPod
 	}
-	return len(ownNodePort) > 0 && (frontend.HealthCheck == nil || frontend.HealthCheck.Quorum <= 1)
+	replacesOthers := vipinfo.HasLocalTrafficPolicy(frontend) && !hasPod
+	needsOneBackend := frontend.HealthCheck == nil || frontend.HealthCheck.Quorum <= 1
+	return needsOneBackend && (replacesOthers || len(ownNodePort) > 0)
 }
 
 // shouldDrainNodePort reports whether a node's NodePort should get no new connections, because the node is cordoned or
