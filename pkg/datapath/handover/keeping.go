@@ -26,6 +26,9 @@ const (
 	remindAfter = (maxMisses + 2) * tickEvery
 	// listWithin is how long the connections of an ended handover stay in the kernel, so that their clients can be listed.
 	listWithin = 2 * time.Second
+	// vacantFor is how long a kept VIP may have no holder. A shorter time would reset connections while the VIP returns to
+	// this node. A longer one may outlast a reboot of the new holder, which then drops this node's tickles.
+	vacantFor = 2 * time.Second
 )
 
 // keeping is the handover of a VIP on its old holder.
@@ -49,7 +52,9 @@ type keeping struct {
 	successorFailed bool
 	// isStranded is true if the VIP has moved on after a port has changed its forwarding mode. Its new holder passes nothing on.
 	isStranded bool
-	endedAt    time.Time
+	// vacantSince is zero while some node holds the VIP.
+	vacantSince time.Time
+	endedAt     time.Time
 }
 
 // keptPort is a port, or the first port of a range, with the IPVS service that has its connections.
@@ -86,6 +91,12 @@ func (t *Tracker) updateKeeping(view View, now time.Time) {
 		if !kept.isBound && kept.unboundAt.IsZero() {
 			kept.unboundAt = now
 		}
+		if kept.isBound || view.Holder(vip) != "" {
+			kept.vacantSince = time.Time{}
+		} else if kept.vacantSince.IsZero() {
+			kept.vacantSince = now
+		}
+
 		successor := view.Peer(kept.Via)
 		// A node that has been cut off takes its peers for failed, until they answer again.
 		kept.successorFailed = successor.Failed && (!kept.Unconfirmed || !kept.isBound)
@@ -256,6 +267,8 @@ func (k *keeping) whyItEnds(now time.Time) string {
 		return "the period has ended"
 	case k.successorFailed:
 		return "the new holder has failed"
+	case !k.vacantSince.IsZero() && now.Sub(k.vacantSince) >= vacantFor:
+		return "no node holds the VIP"
 	case k.isStranded, k.doubt.isTooLong(now):
 		return "the new holder does not pass them on"
 	}

@@ -120,7 +120,7 @@ func addresses(first string, count int) (all []netip.Addr) {
 // holding returns the view of a node that has just got some VIPs from the old holder, which reports all handovers.
 func holding(vips ...netip.Addr) View {
 	view := View{
-		From: map[netip.Addr]netip.Addr{}, Holder: func(netip.Addr) string { return "" },
+		From: map[netip.Addr]netip.Addr{}, Holder: func(netip.Addr) string { return "new" },
 		Peer: func(netip.Addr) Peer {
 			return Peer{Node: "old", Alive: true, OnLink: true, Report: model.HandoverReport{Truncated: true}}
 		},
