@@ -1,18 +1,14 @@
 package connections
 
 import (
-	"errors"
 	"fmt"
 	"net/netip"
-	"os"
 	"testing"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/utils/ptr"
 
 	"github.com/fairlead/fairlead/e2e/cluster"
-	"github.com/fairlead/fairlead/e2e/lab/topology"
 	"github.com/fairlead/fairlead/e2e/lab/traffic"
 )
 
@@ -43,7 +39,6 @@ var layer2Operations = []operation{
 	{"holder cordoned", cordonHolder},
 	{"holder in maintenance", labelHolder},
 	{"holder killed", killHolder},
-	{"holder paused", pauseHolder},
 	{"objects edited", editObjects},
 	{"kube-proxy restarted", restartKubeProxy},
 	{"probes fail", failProbes},
@@ -57,10 +52,12 @@ var layer2Operations = []operation{
 
 func TestLayer2(t *testing.T) { layer2Site(t).play(layer2Operations) }
 
-// layer2Site has a web pod and a server on each node. n1 holds all VIPs. The pods of n3 are outside its Node's podCIDRs, as with
+func layer2Site(t *testing.T) *run { return layer2SiteWith(t, layer2Modes) }
+
+// layer2SiteWith returns a site that has a web pod and a server on each node. n1 holds all VIPs. The pods of n3 are outside its Node's podCIDRs, as with
 // the IPAM of Calico or Cilium.
-func layer2Site(t *testing.T) *run {
-	r := newRun(t, "client", "10.87.100.", "fd87::100:", layer2Modes)
+func layer2SiteWith(t *testing.T, modes []mode) *run {
+	r := newRun(t, "client", "10.87.100.", "fd87::100:", modes)
 	r.restore = r.moveToN1
 	n3 := r.retire("n3")
 	n3.Spec.PodCIDR, n3.Spec.PodCIDRs = "10.245.3.0/24", []string{"10.245.3.0/24", "fd00:245:3::/64"}
@@ -165,52 +162,6 @@ func killHolder(r *run) {
 	r.awaitMove()
 	r.startSpeakers("n1")
 	r.checkUntil("standbys have taken over", recovered(), takeover...)
-}
-
-// pauseHolder lets the holder's switch port pass nothing, as for a paused virtual machine. The first pause is shorter than this
-// lab's failover timeout, and the second is longer.
-func pauseHolder(r *run) {
-	// The speaker of n1 has about a second to answer after its pause, and needs longer if the lab is short of CPU time.
-	if os.Getenv("FAIRLEAD_STRICT") == "" {
-		r.t.Skip("needs a quiet machine: run make soak, or set FAIRLEAD_STRICT=1")
-	}
-
-	r.pausePort("n1", 1600*time.Millisecond)
-	r.checkUntil("the holder has paused", recovered())
-
-	epoch := r.epochOf("n1")
-	r.until(func() error {
-		if r.pausePort("n1", r.failoverTimeout+600*time.Millisecond); r.epochOf("n1") == epoch {
-			return errors.New("no standby has marked n1 as failed during its pause")
-		}
-		return nil
-	})
-	r.awaitMove()
-	r.checkUntil("it has returned just after a failover", recovered(), shortPause...)
-}
-
-// The kernel ends the pause, because the commands of a busy lab take longer than a holder has for its return.
-const pauseRules = `table bridge pause {
-	set ports { type ifname; flags timeout; elements = { %q timeout %dms }; }
-	chain from { type filter hook prerouting priority 0; iifname @ports drop; }
-	chain toward { type filter hook postrouting priority 0; oifname @ports drop; }
-}`
-
-// pausePort drops all packets from and to a node for some time, and returns a second later.
-func (r *run) pausePort(node string, duration time.Duration) {
-	r.t.Helper()
-	_, err := r.Output(r.ctx, topology.Fabric, "nft", fmt.Sprintf(pauseRules, topology.Port(node), duration.Milliseconds()))
-	r.must(err)
-	time.Sleep(duration + time.Second)
-	r.shell(topology.Fabric, "nft delete table bridge pause")
-}
-
-// epochOf returns the identity in a node's heartbeat, or "" if a peer has marked the node as failed.
-func (r *run) epochOf(node string) string {
-	r.t.Helper()
-	heartbeat, err := r.Heartbeat(r.ctx, node)
-	r.must(err)
-	return ptr.Deref(heartbeat.Spec.HolderIdentity, "")
 }
 
 // changeSelector is a blue-green release: the old pods leave their Services, and keep running.

@@ -66,7 +66,7 @@ var playedEvents = []playedEvent{
 		source: `"the first pod terminates", unused("web-2"), podsChange...)`, exceptions: podsChange,
 	},
 	{
-		event: "The holder pauses briefly, and the VIP moves", modes: layer2Modes,
+		event: "The holder pauses briefly, and the VIP moves", modes: pauseModes,
 		source:     `"it has returned just after a failover", recovered(), shortPause...)`,
 		exceptions: shortPause,
 	},

@@ -85,7 +85,6 @@ func (r *run) play(operations []operation) {
 		finished := true
 		r.root.Run(op.name, func(t *testing.T) {
 			r.t, finished = t, false
-			defer func() { finished = finished || t.Skipped() }() // a skipped operation has changed nothing
 			r.try(op)
 			finished = true
 		})

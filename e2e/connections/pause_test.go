@@ -1,0 +1,65 @@
+package connections
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"k8s.io/utils/ptr"
+
+	"github.com/fairlead/fairlead/e2e/lab/topology"
+)
+
+// pauseModes has one mode for each column of the manual's table. A paused holder must react within about a second, and all nodes
+// of a lab share one CPU. With all modes, their reconciles take several seconds.
+var pauseModes = slices.DeleteFunc(slices.Clone(layer2Modes), func(m mode) bool {
+	return !slices.Contains([]string{"masquerade", "transparent", "local", "direct", "service-proxy", "proxy-protocol"}, m.name)
+})
+
+// TestPause needs a quiet machine.
+func TestPause(t *testing.T) {
+	layer2SiteWith(t, pauseModes).play([]operation{{"holder paused", pauseHolder}})
+}
+
+// pauseHolder lets the holder's switch port pass nothing, as for a paused virtual machine. The first pause is shorter than this
+// lab's failover timeout, and the second is longer.
+func pauseHolder(r *run) {
+	r.pausePort("n1", 1600*time.Millisecond)
+	r.checkUntil("the holder has paused", recovered())
+
+	epoch := r.epochOf("n1")
+	r.until(func() error {
+		if r.pausePort("n1", r.failoverTimeout+600*time.Millisecond); r.epochOf("n1") == epoch {
+			return errors.New("no standby has marked n1 as failed during its pause")
+		}
+		return nil
+	})
+	r.awaitMove()
+	r.checkUntil("it has returned just after a failover", recovered(), shortPause...)
+}
+
+// The kernel ends the pause, because the commands of a busy lab take longer than a holder has for its return.
+const pauseRules = `table bridge pause {
+	set ports { type ifname; flags timeout; elements = { %q timeout %dms }; }
+	chain from { type filter hook prerouting priority 0; iifname @ports drop; }
+	chain toward { type filter hook postrouting priority 0; oifname @ports drop; }
+}`
+
+// pausePort drops all packets from and to a node for some time, and returns a second later.
+func (r *run) pausePort(node string, duration time.Duration) {
+	r.t.Helper()
+	_, err := r.Output(r.ctx, topology.Fabric, "nft", fmt.Sprintf(pauseRules, topology.Port(node), duration.Milliseconds()))
+	r.must(err)
+	time.Sleep(duration + time.Second)
+	r.shell(topology.Fabric, "nft delete table bridge pause")
+}
+
+// epochOf returns the identity in a node's heartbeat, or "" if a peer has marked the node as failed.
+func (r *run) epochOf(node string) string {
+	r.t.Helper()
+	heartbeat, err := r.Heartbeat(r.ctx, node)
+	r.must(err)
+	return ptr.Deref(heartbeat.Spec.HolderIdentity, "")
+}
