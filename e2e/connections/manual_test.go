@@ -208,7 +208,7 @@ func TestTheManualsTablePromisesWhatTheLabEnforces(t *testing.T) {
 	for _, problem := range compareTable(readFile(t, tablePage), playedEvents) {
 		t.Errorf("%s: %s", filepath.Base(tablePage), problem)
 	}
-	operations := readFile(t, "layer2_test.go") + readFile(t, "bgp_test.go") + readFile(t, "operations_test.go")
+	operations := readFile(t, "layer2_test.go") + readFile(t, "pause_test.go") + readFile(t, "bgp_test.go") + readFile(t, "operations_test.go")
 	for _, e := range playedEvents {
 		if !strings.Contains(operations, e.source) {
 			t.Errorf("no operation has the code %s. Update the source and the exceptions of %q in playedEvents", e.source, e.event)
