@@ -191,10 +191,11 @@ func (s *applyStep) isActiveHostPort(vip *model.VIP, own model.OwnBackend) bool 
 	return slices.ContainsFunc(service.Backends, func(b model.Backend) bool { return b.Addr == own.Backend && b.Weight > 0 })
 }
 
-// withoutLocalHostPorts stops IPVS from sending connections to backends that are host ports of this node, because IPVS
-// cannot reach them. It changes only virtual services in which another backend takes connections. It keeps a backend to
-// which other nodes forward packets by DSR, because this node would otherwise forward these packets again, and two
-// nodes would pass them back and forth.
+// withoutLocalHostPorts keeps new connections from the backends that are host ports of this node. IPVS cannot reach such a
+// backend. A virtual service changes only if another backend takes its connections.
+//
+// A host port stays a backend if other nodes forward packets to it by DSR. Otherwise this node would forward those packets
+// again, and two nodes would pass them back and forth.
 func (s *applyStep) withoutLocalHostPorts(vips model.VIPs) model.VIPs {
 	var changed model.VIPs
 	for vip, own := range s.localHostPortCandidates(vips) {

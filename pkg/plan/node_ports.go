@@ -189,9 +189,9 @@ func (s *vipSnapshot) usesNodePortsWithoutServingPods(frontend *v1alpha1.Fronten
 	})
 }
 
-// checkForwardingOfOtherAnnouncers checks the forwarding mode as the other BGP announcers see it, so that the VIP's
-// status reports their masquerading. They reach this node's pods through its NodePort, which requires masquerading.
-// This node's own plan may not show that problem, because it may send traffic directly to its local pods.
+// checkForwardingOfOtherAnnouncers lets the VIP's status report that the other BGP announcers masquerade. Those nodes reach
+// this node's pods through a NodePort, which requires masquerading. This node may send traffic directly to its pods, so
+// its own plan may not show the problem.
 func (f *frontendPlan) checkForwardingOfOtherAnnouncers(s *vipSnapshot, frontend *v1alpha1.Frontend) {
 	if !f.routedByBGP || f.forwardingProblem != nil {
 		return

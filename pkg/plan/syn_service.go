@@ -6,13 +6,15 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// After a move, IPVS on the new node does not know the established connections, so it chooses their backends again. It
-// would skip a backend with weight 0, which breaks that backend's connections. So for a few seconds, a backend that must
-// get no new connections may keep its weight: see transparent_drain.go and failed_holder.go. New connections then go to
-// a temporary IPVS service in which it has weight 0, called the SYN service.
+// After a move, IPVS on the new node does not know the established connections, and chooses their backends again. IPVS skips
+// a backend with weight 0, so the connections of that backend would break.
 //
-// The SYN service stays until its last connection has closed, because deleting an IPVS service ends its connections. It
-// gets the few new connections and not the many old ones, so that it can be deleted sooner.
+// A backend that must get no new connections may therefore keep its weight for a few seconds. transparent_drain.go and
+// failed_holder.go decide when. Meanwhile new connections go to a temporary IPVS service, the SYN service. The backend has
+// weight 0 there.
+//
+// Deleting an IPVS service ends its connections, so the SYN service stays until its last connection has closed. There are
+// fewer new connections than established ones. Diverting the new ones therefore lets the extra service end sooner.
 
 // synServicePlan is the SYN service of a frontend.
 type synServicePlan struct {

@@ -11,12 +11,14 @@ import (
 // pod normally has weight 0, so the VIP's new node would choose another pod for its connections. To prevent that, the pod
 // keeps its weight for ArrivalPeriod, and new connections go to a SYN service (syn_service.go).
 
-// ArrivalPeriod is how long a terminating pod keeps its IPVS weight after a VIP has moved to this node, so that the
-// pod's established connections still hash to it. The value is a compromise:
-//   - It must be long enough for this node to see a packet of every established connection. Idle clients send one too,
-//     because the speaker prompts them with a TCP segment after the move.
-//   - It must be short, because it endangers the connections that started after the pod began to terminate. They belong
-//     to other pods, but during the period they may hash to the terminating pod and break.
+// ArrivalPeriod is how long a terminating pod keeps its IPVS weight after a VIP has moved to this node. The pod's established
+// connections then still hash to the pod. The period also limits how long a FailedHolder affects the plan.
+//
+// The period must be long enough for this node to see a packet of every established connection. Idle clients send a packet
+// too, because the speaker tickles them after the move.
+//
+// The period must also be short. Connections that started after the pod began to terminate belong to other pods. During the
+// period they may hash to the terminating pod, and break.
 const ArrivalPeriod = 5 * time.Second
 
 // withWeightForTerminatingPods returns a copy of `backends` in which the pods that began to terminate within the last

@@ -10,15 +10,16 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// A failed holder may only have paused, or have lost its link for a moment. So a failover starts a handover too, with these
-// differences:
+// A failed holder may only have paused, or have lost its link for a moment. So a failover also starts a handover.
 //
-//   - The new holder passes packets on at once, but sends no probes until it hears the old holder's speaker again. If that takes
-//     too long, it resets the connections.
-//   - The old holder answers probes only once it knows that it has lost the VIP, which can take seconds if the pause has stalled
-//     its connection to the API server. Until then it still has the VIP and serves the passed packets, so the probes wait.
-//   - The old holder cannot know whether it has returned in time. So it reports the handover only after the new holder has done
-//     so. Until then its tickles go directly to the clients, because a node that passes nothing on would drop them.
+// The new holder passes packets to the old holder at once. It sends no probes until it hears the old holder's speaker again.
+// If the speaker stays silent for too long, the new holder resets the connections.
+//
+// The old holder answers probes only after it has learned of the failover. That can take seconds, because a pause may stall
+// the connection to the API server. Meanwhile the old holder still has the VIP, and serves the passed packets. So the probes wait.
+//
+// The old holder cannot know whether it has returned in time. So its heartbeat reports the handover only after the new holder's
+// heartbeat does. Until then the old holder sends tickles directly to the clients, because the new holder might drop them.
 
 const (
 	// returnTimeouts is how many failover timeouts the new holder waits for the old one after the first, and maxReturnWait limits that
@@ -26,7 +27,8 @@ const (
 	returnTimeouts, maxReturnWait = 4.5, 1800 * time.Millisecond
 	// maxMissesAfterWait replaces maxMisses for the first probes after that wait, so that a broken path ends in a reset within 4 s.
 	maxMissesAfterWait = 6
-	// silentAgainAfter is after how long without a sign of life a returned holder is probed anyway. Keepalives may be a second apart.
+	// silentAgainAfter is how long a returned holder may be silent before the probes start anyway. It exceeds the second
+	// between two keepalives.
 	silentAgainAfter = 2 * time.Second
 )
 
@@ -43,7 +45,8 @@ func (t *Tracker) ReturnDeadline(old Peer, now time.Time) (deadline time.Time, i
 
 func (p *passing) awaitsReturn() bool { return !p.returnBy.IsZero() && p.isRunning() }
 
-// mayBeUnaware reports whether a holder has returned, but has not yet rejoined the election. isHeard tells whether a node still responds.
+// mayBeUnaware reports whether a holder has returned, but has not yet rejoined the election. The function isHeard
+// reports whether a node still responds.
 func (p *passing) mayBeUnaware(now time.Time, isHeard func(node string) bool) bool {
 	return p.isRevoked && now.Sub(p.startedAt) < reportWithin && isHeard(p.node)
 }

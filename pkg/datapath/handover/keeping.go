@@ -100,7 +100,8 @@ func (t *Tracker) updateKeeping(view View, now time.Time) {
 		successor := view.Peer(kept.Via)
 		// A node that has been cut off takes its peers for failed, until they answer again.
 		kept.successorFailed = successor.Failed && (!kept.Unconfirmed || !kept.isBound)
-		kept.isStranded = kept.isOpen && !kept.isBound && kept.hasLostPorts() && !slices.Contains([]string{"", successor.Node}, view.Holder(vip))
+		needsPassing := kept.isOpen && !kept.isBound
+		kept.isStranded = needsPassing && kept.hasLostPorts() && !slices.Contains([]string{"", successor.Node}, view.Holder(vip))
 		isReported := successor.Alive && (model.Has(successor.Report.Passing, vip) || successor.Report.Truncated)
 		kept.Unconfirmed = kept.Unconfirmed && !isReported
 		kept.doubt.update(now, isReported || view.LacksAPI || kept.isBound, successor.Alive)
@@ -208,8 +209,11 @@ func (t *Tracker) dueForCount(now time.Time) map[*keeping][]keptPort {
 	// A VIP that was never counted goes first, because the new holder waits for the report.
 	for _, isNew := range []bool{true, false} {
 		for _, kept := range t.keeping {
+			if kept.planned == nil || kept.countedAt.IsZero() != isNew {
+				continue
+			}
 			isDue := now.Sub(kept.countedAt) >= countEvery || kept.countedAt.Before(kept.unboundAt)
-			if kept.planned != nil && kept.countedAt.IsZero() == isNew && isDue && len(due) < countsPerTick {
+			if isDue && len(due) < countsPerTick {
 				due[kept] = kept.ports
 			}
 		}
@@ -250,7 +254,8 @@ func (t *Tracker) usedBackends(ports []keptPort) (used []usedBackend, _ error) {
 
 // isFinished reports whether all connections have ended. New ones may arrive as long as the VIP is bound.
 func (k *keeping) isFinished(now time.Time) bool {
-	return !k.unboundAt.IsZero() && !k.countedAt.Before(k.unboundAt) && !k.isOpen && now.Sub(k.openAt) >= closeWithin
+	isCountFinal := !k.unboundAt.IsZero() && !k.countedAt.Before(k.unboundAt)
+	return isCountFinal && !k.isOpen && now.Sub(k.openAt) >= closeWithin
 }
 
 func (k *keeping) hasLostPorts() bool { return len(k.planned.HandoverPorts()) < len(k.ports) }

@@ -77,7 +77,7 @@ func (t *Tracker) passesOpenConnections(vip netip.Addr) bool {
 
 // isReported reports whether the heartbeat lists the handover. After a failover the old holder waits for that.
 func (p *passing) isReported() bool {
-	mayHaveConnections := p.isConfirmed || p.isFailover && !p.awaitsReturn()
+	mayHaveConnections := p.isConfirmed || (p.isFailover && !p.awaitsReturn())
 	return p.isRunning() && !p.isPaused && mayHaveConnections
 }
 
@@ -89,11 +89,13 @@ func (t *Tracker) startPassing(view View, vip netip.Addr, now time.Time) {
 		}
 	}
 	next := &passing{Passing: model.Passing{VIP: vip, To: from, Until: now.Add(model.HandoverPeriod)}, startedAt: now}
-	if next.isFailover = view.FailedOver[vip]; next.isFailover {
-		var isTooLate bool
-		if next.returnBy, isTooLate = t.ReturnDeadline(view.Peer(from), now); isTooLate {
+	if view.FailedOver[vip] {
+		deadline, isTooLate := t.ReturnDeadline(view.Peer(from), now)
+		if isTooLate {
 			return
 		}
+		next.isFailover = true
+		next.returnBy = deadline
 	}
 
 	others := slices.DeleteFunc(t.passing[vip], func(p *passing) bool {
@@ -127,7 +129,8 @@ func (t *Tracker) updatePassing(view View, now time.Time) {
 		isBypassed := !isBound && (kept == nil || kept.Via == p.To)
 		hasReturned := !isBound && p.node != "" && view.Holder(p.VIP) == p.node // perhaps by way of other nodes
 		p.hasReturned = p.hasReturned || hasReturned
-		p.isPaused = isBypassed || hasReturned || kept != nil && kept.Via == p.To
+		isMovingBack := kept != nil && kept.Via == p.To
+		p.isPaused = isBypassed || hasReturned || isMovingBack
 		// A standby may give the VIP back to a holder that it does not reach. The clients then still send to this node.
 		if p.isPaused && p.isFailover && isBound {
 			p.isPaused = t.config.ReachesHolder(p.VIP)
@@ -146,7 +149,8 @@ func (p *passing) follow(old Peer, lacksAPI bool, now time.Time) {
 	p.isConfirmed = p.isConfirmed || isReported
 	p.isRevoked = old.Failed && p.isFailover && !p.isConfirmed
 	if old.Alive {
-		p.isListed, p.mustPrompt = isReported, p.mustPrompt || p.isListed && !isReported
+		p.mustPrompt = p.mustPrompt || (p.isListed && !isReported)
+		p.isListed = isReported
 	}
 	// A node's kernel needs no speaker to finish its connections. findEnded limits how long the speaker may be away.
 	p.doubt.update(now, isReported || lacksAPI || !old.Alive, old.Alive)
@@ -200,7 +204,8 @@ func (t *Tracker) checkPassing(ctx context.Context) (changed bool) {
 		t.resetClients(connections, now)
 	}
 	removed := t.removePassing(func(p *passing) bool {
-		return p.Ending && (now.Sub(p.endedAt) >= resetFor || !p.hasPrompted && len(p.checks) == 0)
+		hadNoClients := !p.hasPrompted && len(p.checks) == 0
+		return p.Ending && (now.Sub(p.endedAt) >= resetFor || hadNoClients)
 	})
 	return removed || changed
 }
@@ -225,7 +230,7 @@ func (t *Tracker) findEnded(now time.Time) (found bool) {
 				p.cause = NoSpeaker
 			}
 			hasClientsToPrompt := !p.isRunning() || len(p.failed) > 0 || p.mustPrompt
-			found = found || !p.Ending && hasClientsToPrompt
+			found = found || (!p.Ending && hasClientsToPrompt)
 		}
 	}
 	return found

@@ -1,6 +1,7 @@
-// Package handover lets the old holder of a VIP finish its TCP connections after a move in Layer 2 mode. The new
-// holder passes the packets of connections that it does not know to the old holder, and forwards the replies. The rules
-// are in nftables/rules/handover.nft. This package decides when they apply:
+// Package handover lets the old holder of a VIP finish its TCP connections after a move in Layer 2 mode.
+//
+// The new holder does not know these connections. It passes their packets to the old holder, and forwards the old holder's
+// replies. The rules for that are in nftables/rules/handover.nft. This package decides when the rules apply:
 //
 //   - passing.go: the new holder, from the move until it resets the remaining connections.
 //   - probes.go: the new holder proves the path for each client, and resets a client for which it does not work.
