@@ -124,7 +124,7 @@ func TestSyncWritesTheSets(t *testing.T) {
 		fmt.Sprint("outside4 10.0.0.100 6 80 : ", web4.Outside().Mark),
 		fmt.Sprint("outside6 fd00::100 6 80 : ", web6.Outside().Mark),
 		"pairs4 10.244.1.2 10.244.1.1",
-		"part loop", "part transparent", "part tunnels", "part tunnel-probe", "part other-tunnels",
+		"part loop", "part marks", "part transparent", "part tunnels", "part tunnel-probe", "part other-tunnels",
 		"part fragment", "part relay", "part pmtu", "part port-reuse",
 		"untracked6 fd00::100 6 80", "part dsr-notrack", "part base", "part source-ranges", "part hooks",
 		"onesided4 10.0.0.100 17 53", "onesided4 10.0.0.100 6 80", "onesided6 fd00::100 6 80",

@@ -20,10 +20,11 @@ var optionalRuleFiles = []struct {
 	{"await-pod", anyVIP(func(vip *model.VIP) bool { return len(vip.AwaitingPod) > 0 }), nil},
 	{"source-ranges", anyVIP(func(vip *model.VIP) bool { return len(vip.SourceRanges) > 0 }), nil},
 	{portRangesPart, func(s model.NodeState) bool { return s.UsesPortRanges }, nil},
+	{"marks", setsIPVSMarks, nil},
 	{"tunnels", hasTunnels, appendTunnelSizes},
 	{"transparent", func(s model.NodeState) bool { return len(s.PodTunnels) > 0 }, nil},
 	{"divert-syns", anyVIP((*model.VIP).TreatsSYNsApart), nil},
-	{"divert-dsr-syns", anyVIP(func(vip *model.VIP) bool { return vip.ForwardsByDSR && len(vip.DivertedSYNs) > 0 }), nil},
+	{"divert-dsr-syns", divertsDSRSYNs, nil},
 	{"hairpin", hasHairpins, nil},
 	{"tunnel-probe", func(s model.NodeState) bool { return hasTunnels(s) || s.Encapsulates }, nil},
 	{"other-tunnels", func(s model.NodeState) bool { return hasTunnels(s) && s.OtherTunnels }, nil},
@@ -48,6 +49,18 @@ var optionalRuleFiles = []struct {
 
 func anyVIP(matches func(*model.VIP) bool) func(model.NodeState) bool {
 	return func(s model.NodeState) bool { return slices.ContainsFunc(s.VIPs, matches) }
+}
+
+// setsIPVSMarks reports whether the node has any of the rules that select a virtual service by a firewall mark.
+func setsIPVSMarks(s model.NodeState) bool {
+	if s.UsesPortRanges || len(s.PodTunnels) > 0 {
+		return true
+	}
+	return !s.Handovers.IsEmpty() || divertsDSRSYNs(s)
+}
+
+func divertsDSRSYNs(s model.NodeState) bool {
+	return slices.ContainsFunc(s.VIPs, func(vip *model.VIP) bool { return vip.ForwardsByDSR && len(vip.DivertedSYNs) > 0 })
 }
 
 func usesServiceProxy(s model.NodeState) bool {
