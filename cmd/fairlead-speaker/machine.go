@@ -50,6 +50,7 @@ func realNetwork(layers *setup.Layers, node *setup.Node, logger klog.Logger) age
 		Pings:        &agent.Pings{TCP: nodeping.TCP, NeighbourLimit: sysctl.NeighbourLimit},
 		Tunnels: &agent.Tunnels{
 			ProbePassed: layers.ProbePassed, Route: layers.Host.Way, Send: tunnelprobe.Send, RecordFailures: node.RecordTunnelFailures,
+			CalicoUsesIPIP: setup.CalicoUsesIPIP,
 		},
 		BGP: &agent.BGP{
 			NewRouter: func(notify func()) routing.Router { return bgp.New(logger, notify) },

@@ -14,6 +14,7 @@ const (
 	stepFullSize model.ProbeStep = "fitted"   // a packet of full size has arrived
 	stepIPv6MTU  model.ProbeStep = "roomy"    // the route's MTU is large enough for tunneled IPv6
 	stepSYNACK   model.ProbeStep = "accepted" // a SYN-ACK with the VIP as source has reached the partner
+	stepCalico   model.ProbeStep = "known"    // Calico has accepted the sender of the tunneled packet
 )
 
 // minMTU6 is the smallest MTU with which IPVS sends IPv6 through a tunnel.
@@ -49,6 +50,8 @@ var explanations = map[model.ProbeStep]struct{ cause, remedy string }{
 			"With ufw, add '-I CHAIN -p PROTOCOL -s NODES -j ACCEPT' before COMMIT in /etc/ufw/RULES. " +
 			"With firewalld, add the rich rule 'rule family=FAMILY source address=NODES protocol value=PROTOCOL accept'. " +
 			"Replace NODES with the nodes' subnet, and reload the firewall"},
+	stepCalico: {"tunneled packets arrive from node PARTNER, but Calico drops them, because it knows that node by another address",
+		"add the subnet of the nodes' InternalIPs to spec.externalNodesList of FelixConfiguration default"},
 	model.StepRouted: {"a reverse path filter or a prerouting rule drops the packets from DEVICE",
 		"FILTER. If the backend is a hostPort, use forwarding mode Direct or backends of kind Pods instead"},
 	model.StepAdmitted: {"a firewall drops the packets from DEVICE",

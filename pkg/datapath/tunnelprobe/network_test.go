@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -39,6 +40,8 @@ type network struct {
 	nodes   map[string]*Prober
 	names   []string
 	entries []string
+
+	calicoUsesIPIP atomic.Bool
 
 	mu       sync.Mutex
 	faults   faults
@@ -86,7 +89,7 @@ func newNetwork(t *testing.T, nodes, entries, ports int, start faults) *network 
 
 func (n *network) newNode(name string) *Prober {
 	return New(Config{
-		Node: name, Port: 7475, Changed: func() {}, Failed: func() {},
+		Node: name, Port: 7475, Changed: func() {}, Failed: func() {}, CalicoUsesIPIP: n.calicoUsesIPIP.Load,
 		SendMessage: func(to string, data json.RawMessage) { n.tell(name, to, data) },
 		Send:        func(packet []byte) error { return n.send(name, packet) },
 		ProbePassed: func(step model.ProbeStep, number uint32) (bool, error) {

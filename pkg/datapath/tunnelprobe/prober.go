@@ -60,6 +60,8 @@ type Config struct {
 	Route func(to netip.Addr) (mtu int, source netip.Addr)
 	// Send sends a packet with its IP header.
 	Send func(packet []byte) error
+	// CalicoUsesIPIP reports whether Calico filters the IP-in-IP packets to this node. Optional.
+	CalicoUsesIPIP func() bool
 	// Changed is called after Result has changed. Failed is called when a tunnel probe starts to fail, so that the
 	// caller can check whether another program has changed the kernel's state. Neither may block.
 	Changed, Failed func()
@@ -123,6 +125,9 @@ func New(config Config) *Prober {
 	pr := &Prober{config: config, requests: make(chan receivedMessage[*probeRequest], 256)}
 	for i := range pr.channels {
 		pr.channels[i] = familyChannels{make(chan struct{}, 1), make(chan receivedMessage[*probeReply], 16)}
+	}
+	if config.CalicoUsesIPIP == nil {
+		pr.config.CalicoUsesIPIP = func() bool { return false }
 	}
 	pr.input.Store(&probeInput{})
 	pr.result.Store(&Result{})

@@ -124,7 +124,7 @@ func (pr *Prober) runRound(ctx context.Context, w *probeInput, f *familyState) (
 	f.unansweredRounds = 0
 	probes = slices.DeleteFunc(probes, (*frontendProbe).isInconclusive)
 	if len(probes) > 0 && ctx.Err() == nil {
-		f.recordRound(w, partner, probes)
+		f.recordRound(w, partner, probes, pr.config.CalicoUsesIPIP)
 	}
 	return f.hasResult
 }
