@@ -147,7 +147,7 @@ func (c *isolatedNetwork) startDatapath() {
 		c.t.Cleanup(interfaces.Close)
 		parts.IPVS, parts.Host = services, interfaces
 		announcer := layer2.New(layer2.Config{
-			AnswersProbes: true,
+			AnswersProbes: func(netip.Addr) bool { return true },
 			Allowed:       func(netip.Addr) bool { return true },
 			Seen:          func(sighting model.AddressClaim) { c.claims <- sighting },
 		})

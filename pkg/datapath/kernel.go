@@ -43,6 +43,8 @@ type Sysctls interface {
 	ConfigureRelay() ([]string, error)
 	ConfigureGateways(interfaces []string) ([]string, error)
 	ConfigureDecap(tunnels, sctp bool) ([]string, error)
+	ConfigureProxyARP(interfaces []string) ([]string, error)
+	HasLooseARP(name string) bool
 }
 
 // Table is the node's nftables table: see package nftables.
@@ -106,6 +108,10 @@ type Host interface {
 	SyncGatewayRoutes(gateways []model.GatewayRoute, cluster []netip.Prefix) (int, error)
 	ReleaseTunnels() (int, error)
 	RemoveCiliumAids() (int, error)
+	SetForms(model.AddressForms) (int, error)
+	IsUnbound(netip.Addr) bool
+	ListedVIP([]model.Binding) netip.Addr
+	RemoveUnbound() (int, error)
 	EnsurePolicyLoop(pods []netip.Addr) (model.PolicyLoop, int, error)
 	AddLoopPlaceholder() (int, error)
 }

@@ -278,6 +278,9 @@ func (s *fakeSysctls) ShortTimeouts() []string { return nil }
 
 func (s *fakeSysctls) ConfigureDSR() ([]string, error) { return nil, nil }
 
+func (*fakeSysctls) ConfigureProxyARP([]string) ([]string, error) { return nil, nil }
+func (*fakeSysctls) HasLooseARP(string) bool                      { return true }
+
 func (s *fakeSysctls) ConfigureGateways([]string) ([]string, error) { return nil, nil }
 
 func (s *fakeSysctls) ConfigureRelay() ([]string, error) { return nil, nil }

@@ -100,9 +100,11 @@ func (s *applyStep) run(ctx context.Context) error {
 	// 6. Bring up the VIPs: with gratuitous ARP or NDP on the LAN, or on the dummy device for BGP.
 	s.syncRoutesToHolders()
 	s.syncGatewayRoutes()
+	s.chooseAddressForms()
 	s.bindAndAnnounceVIPs(bound)
 	s.addRoutedVIPs()
 	s.syncDSRAddresses()
+	s.applyAddressForms()
 	s.bringUpTunnelDevices()
 	s.syncTunnelDecap()
 	s.syncNextHops()

@@ -242,7 +242,7 @@ func (a *Announcer) readPendingFrames(now time.Time) {
 }
 
 // dispatchClaims passes the received address claims (other hosts' ARP and NDP packets) to the running probe sessions.
-// If Config.AnswersProbes is set, it also answers ARP probes for the announced addresses. It removes two kinds of
+// Where Config.AnswersProbes says so, it also answers ARP probes for the announced addresses. It removes two kinds of
 // claims from the map pending, so that they are not reported to Config.Seen: this host's own packets, and answers that
 // a probe session has not confirmed yet.
 func (a *Announcer) dispatchClaims(pending map[claimKey]time.Time) {
@@ -267,8 +267,8 @@ func (a *Announcer) dispatchClaims(pending map[claimKey]time.Time) {
 			}
 			s.recordClaim(key, at, foreign[key.mac])
 		}
-		isARPProbe := key.isProbe && key.binding.Addr.Is4()
-		if a.answersProbes && isOurs && isARPProbe {
+		asksForOurs := isOurs && key.isProbe && key.binding.Addr.Is4()
+		if asksForOurs && a.answersProbes != nil && a.answersProbes(key.binding.Addr) {
 			_ = a.transport.answerProbe(key.binding, key.mac, a.mayAnnounce) // on an error, the other host repeats its probe
 		}
 	}

@@ -349,7 +349,7 @@ func TestEveryRefreshProbesForOtherUsers(t *testing.T) {
 func TestAnnouncedAddressesAreDefendedAgainstARPProbes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		allowed := true
-		a, w, stop := startAnnouncer(Config{AnswersProbes: true, Allowed: func(netip.Addr) bool { return allowed }})
+		a, w, stop := startAnnouncer(Config{AnswersProbes: func(netip.Addr) bool { return true }, Allowed: func(netip.Addr) bool { return allowed }})
 		defer stop()
 		frame := mustBuild(t)
 		vip := binding("eth0", "10.0.0.100")

@@ -59,10 +59,10 @@ type Config struct {
 	// IsForeign reports whether a MAC address belongs to a host outside the cluster. It must not block. If it is nil,
 	// all hosts count as foreign.
 	IsForeign func(mac string) bool
-	// AnswersProbes is true if the Announcer itself must answer ARP probes for its addresses. That is needed for an
-	// isolated datapath (one in a separate network namespace), whose VIPs rely on proxy ARP. The kernel answers probes
-	// for local addresses and for proxy NDP, but not for proxy ARP (net/ipv4/arp.c, arp_process).
-	AnswersProbes bool
+	// AnswersProbes reports whether the Announcer itself must answer ARP probes for one of its addresses. That is needed
+	// for a VIP that relies on proxy ARP. The kernel answers probes for local addresses and for proxy NDP, but not for
+	// proxy ARP (net/ipv4/arp.c, arp_process). It must not block. Optional.
+	AnswersProbes func(netip.Addr) bool
 	// FastSearch reports whether Announcer.Search should wait only half as long for answers to its probes. The number
 	// of packets stays the same. Optional.
 	FastSearch func() bool
@@ -81,7 +81,7 @@ type Announcer struct {
 	successors       func(model.Binding) []string
 	ignoresMAC       func(string) bool
 	isForeignMAC     func(string) bool
-	answersProbes    bool
+	answersProbes    func(netip.Addr) bool
 	useFastSearch    func() bool
 	claimMonitor     *claimMonitor
 	claimReportedAt  map[claimKey]time.Time // last call of Seen; used only by the goroutine of Run

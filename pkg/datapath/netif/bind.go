@@ -23,7 +23,8 @@ import (
 // would delay the first answer by a second. The addresses add no route for their prefix.
 //
 // IPv6 VIPs are added to the loopback interface, with a proxy NDP entry on the requested interface. proxy_ndp.go
-// explains why. On a node with Cilium, some VIPs need more addresses: see cilium.go.
+// explains why. On a node with Cilium, some VIPs need more addresses: see cilium.go. SetForms can choose
+// other forms than an address on the interface.
 //
 // If the interface already has the address as one of the node's own (see Own), Bind leaves the address unchanged and
 // returns an OwnAddressError for the VIP.
@@ -32,13 +33,17 @@ import (
 // kernel would otherwise send packets to the previous holder for a second.
 func (k *Kernel) Bind(bindings []model.Binding, lifetime time.Duration) map[netip.Addr]error {
 	located, missing := k.resolveInterfaces(bindings)
-	failed := k.startProxyNDP(onlyIPv6(located))
-	maps.Copy(failed, k.addAids(withoutFailed(located, failed), lifetime))
-	adding := withoutFailed(located, failed)
+	addressed, unboundVIPs := splitUnbound(located)
+	failed := k.startProxyNDP(onlyIPv6(addressed))
+	maps.Copy(failed, k.addAids(withoutFailed(addressed, failed), lifetime))
+
+	adding := withoutFailed(addressed, failed)
 	// The copies come first, so that the node's own connections to a hidden VIP do not get the anchor as source address.
 	k.addCopies(adding, lifetime)
-	maps.Copy(failed, k.writeAddresses(withIPv6OnLoopback(adding), addAddressOp(lifetime)))
+	maps.Copy(failed, k.writeAddresses(onAddressDevices(adding), addAddressOp(lifetime)))
 	k.refreshExistingVIPs(adding, lifetime, failed)
+	maps.Copy(failed, k.announceUnbound(unboundVIPs, lifetime, nil))
+
 	maps.Copy(failed, k.writeAddresses(withoutFailed(located, failed), deleteNeighbourOp))
 	for _, b := range bindings {
 		if err := missing[b.Interface]; err != nil {
@@ -56,14 +61,19 @@ func withoutFailed(vips []indexedBinding, failed map[netip.Addr]error) []indexed
 
 // Refresh behaves like Bind, but joins all errors and reports each missing interface only once. It also moves IPv4 VIPs
 // to the end of the interface's address list if the last call of Bound found them before the node's own addresses (see
-// address_order.go).
+// address_order.go), and removes the forms that SetForms has replaced.
 func (k *Kernel) Refresh(bindings []model.Binding, lifetime time.Duration) error {
 	located, missing := k.resolveInterfaces(bindings)
-	k.addCopies(located, lifetime)
-	k.removeMisorderedVIPs(located)
-	failed := k.addAids(located, lifetime)
-	maps.Copy(failed, k.writeAddresses(withIPv6OnLoopback(located), replaceAddressOp(lifetime)))
-	maps.Copy(failed, k.addProxyNDP(onlyIPv6(located), *k.proxyNDPEntries.Load()))
+	addressed, unboundVIPs := splitUnbound(located)
+	k.addCopies(addressed, lifetime)
+	k.removeMisorderedVIPs(addressed)
+
+	failed := k.addAids(addressed, lifetime)
+	maps.Copy(failed, k.writeAddresses(onAddressDevices(addressed), replaceAddressOp(lifetime)))
+	maps.Copy(failed, k.addProxies(onlyIPv6(addressed), *k.proxyEntries.Load()))
+	maps.Copy(failed, k.announceUnbound(unboundVIPs, lifetime, *k.proxyEntries.Load()))
+	maps.Copy(failed, k.removeOldForms(withoutFailed(located, failed)))
+
 	failures := slices.Collect(maps.Values(failed))
 	for name, err := range missing {
 		failures = append(failures, fmt.Errorf("refresh the addresses on %s: %w", name, err))
@@ -91,6 +101,7 @@ func (k *Kernel) resolveInterfaces(bindings []model.Binding) (located []indexedB
 			indices[b.Interface] = link.Attrs().Index
 		}
 		vip := indexedBinding{Binding: b, ifIndex: indices[b.Interface]}
+		vip.form = k.wantedFormOf(vip)
 		if cilium.mustHide(b.Addr, vip.ifIndex) {
 			vip.anchor = k.aids().anchor
 		}
@@ -111,10 +122,9 @@ func (k *Kernel) Unbind(bindings []model.Binding) map[netip.Addr]error {
 		return failed
 	}
 	located, missing := k.resolveInterfaces(complete)
-	failed := k.unbindIPv6(onlyIPv6(located))
-	ipv4 := slices.DeleteFunc(located, isIPv6)
-	maps.Copy(failed, k.removeIPv4(ipv4))
-	maps.Copy(failed, k.removeCopies(ipv4))
+	failed := k.writeAddresses(onlyIPv6(located), removeProxyOp)
+	maps.Copy(failed, k.removeForms(located, func(vip indexedBinding) form { return standard | vip.form | k.foundFormsOf(vip.Addr) }))
+	maps.Copy(failed, k.removeCopies(onlyIPv4(located)))
 	for _, b := range bindings {
 		if err := missing[b.Interface]; err != nil &&
 			!errors.As(err, &netlink.LinkNotFoundError{}) {

@@ -19,6 +19,7 @@ type Fake struct {
 	nodeAddresses  []netip.Addr
 	routedVIPs     []netip.Addr
 	boundLifetimes map[model.Binding]time.Duration
+	forms          model.AddressForms
 	writes         []string
 	dsrBackends    []model.DSRBackend
 	gateways       []model.GatewayRoute
@@ -370,3 +371,37 @@ func (f *Fake) Watch(ctx context.Context, notify func()) {
 
 // RemoveCiliumAids behaves like Kernel.RemoveCiliumAids on a node without Cilium.
 func (*Fake) RemoveCiliumAids() (removed int, err error) { return 0, nil }
+
+// SetForms behaves like Kernel.SetForms. The node answers for a VIP in every form.
+func (f *Fake) SetForms(forms model.AddressForms) (changed int, err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.forms = forms
+	return 0, nil
+}
+
+// IsUnbound behaves like Kernel.IsUnbound.
+func (f *Fake) IsUnbound(vip netip.Addr) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return model.Has(f.forms.Unbound, vip)
+}
+
+// ListedVIP behaves like Kernel.ListedVIP on a node without Cilium.
+func (f *Fake) ListedVIP(bindings []model.Binding) netip.Addr {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, b := range bindings {
+		inSubnet := slices.ContainsFunc(f.interfaces, func(i Interface) bool {
+			return i.Name == b.Interface && slices.ContainsFunc(i.Prefixes, func(p netip.Prefix) bool { return p.Contains(b.Addr) })
+		})
+		isUnlisted := inSubnet && slices.Contains(f.forms.LooseARP, b.Interface)
+		if b.Addr.Is4() && !isUnlisted && !model.Has(f.forms.Unbound, b.Addr) {
+			return b.Addr
+		}
+	}
+	return netip.Addr{}
+}
+
+// RemoveUnbound behaves like Kernel.RemoveUnbound on a node without Calico.
+func (*Fake) RemoveUnbound() (changed int, err error) { return 0, nil }

@@ -23,6 +23,8 @@ type indexedBinding struct {
 	ifIndex int
 	// anchor is set if the address is hidden from Cilium: see cilium.go.
 	anchor netip.Addr
+	// form is set only for a VIP in Layer 2 mode.
+	form form
 }
 
 // peer returns the address by which the kernel decides whether an IPv4 address is a secondary one.
@@ -143,6 +145,11 @@ func addAddressRequest(a indexedBinding, lifetime time.Duration, existing int) *
 	body = appendAttribute(body, unix.IFA_LOCAL, a.Addr.AsSlice())
 	body = appendAttribute(body, unix.IFA_ADDRESS, a.peer().AsSlice())
 	body = appendAttribute(body, unix.IFA_FLAGS, nl.Uint32Attr(unix.IFA_F_NODAD|unix.IFA_F_NOPREFIXROUTE))
+	if a.form == unlisted {
+		var label [unix.IFNAMSIZ]byte
+		copy(label[:], a.Interface)
+		body = appendAttribute(body, unix.IFA_LABEL, label[:])
+	}
 	request.RawData = appendAttribute(body, unix.IFA_CACHEINFO, life.Serialize())
 	return request
 }

@@ -110,7 +110,12 @@ func (k *Kernel) addLoopDevices() (changed int, err error) {
 		changed++
 	}
 	// Bring up LoopOut last, because the end of a veth pair that comes up last has a carrier immediately, and can send.
-	for _, name := range []string{model.LoopIn, model.LoopOut} {
+	made, err := k.bringUpWithoutARP(model.LoopIn, model.LoopOut)
+	return changed + made, err
+}
+
+func (k *Kernel) bringUpWithoutARP(names ...string) (changed int, err error) {
+	for _, name := range names {
 		link, err := k.linkByName(name)
 		if err == nil && link.Attrs().RawFlags&(unix.IFF_UP|unix.IFF_NOARP) != unix.IFF_UP|unix.IFF_NOARP {
 			changed++

@@ -29,13 +29,14 @@ func (k *Kernel) StillBound(vips []model.Binding) bool {
 	if slices.ContainsFunc(vips, isMissing) {
 		return false
 	}
-	if !slices.ContainsFunc(vips, func(vip model.Binding) bool { return vip.Addr.Is6() }) {
+	needsProxy := func(vip model.Binding) bool { return vip.Addr.Is6() || k.IsUnbound(vip.Addr) }
+	if !slices.ContainsFunc(vips, needsProxy) {
 		return true
 	}
-	// Proxy NDP entries must be listed each time, because the kernel does not send notifications about them.
-	if _, err := k.listProxyNDP(last.interfaceNames); err != nil {
+	// Proxy entries must be listed each time, because the kernel does not send notifications about them.
+	if _, err := k.listProxies(last.interfaceNames); err != nil {
 		return false
 	}
-	answered := *k.proxyNDPEntries.Load()
-	return !slices.ContainsFunc(vips, func(vip model.Binding) bool { return vip.Addr.Is6() && !answered[vip] })
+	answered := *k.proxyEntries.Load()
+	return !slices.ContainsFunc(vips, func(vip model.Binding) bool { return needsProxy(vip) && !answered[vip] })
 }

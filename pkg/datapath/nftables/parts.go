@@ -34,6 +34,7 @@ var optionalRuleFiles = []struct {
 	{"relay", func(s model.NodeState) bool { return s.UsesRelay }, nil},
 	{"hostport-probe", func(s model.NodeState) bool { return s.ProbesOwnBackends || usesServiceProxy(s) }, nil},
 	{"service-proxy", usesServiceProxy, nil},
+	{"unbound", anyVIP(func(vip *model.VIP) bool { return vip.Unbound }), nil},
 	{"internal-traffic", anyVIP(func(vip *model.VIP) bool { return len(vip.InternalServiceProxyFrontends) > 0 }), nil},
 	{"hostports", func(s model.NodeState) bool { return len(s.HostPortRedirects) > 0 }, appendHostPortRedirects},
 	{"dsr-clients", anyVIP((*model.VIP).RedirectsDSRClients), nil},

@@ -40,6 +40,12 @@ func (f *Fake) ConfigureRelay() ([]string, error) { return f.ConfigureDSR() }
 // ConfigureGateways works like Sysctls.ConfigureGateways.
 func (f *Fake) ConfigureGateways([]string) ([]string, error) { return nil, nil }
 
+// ConfigureProxyARP works like Sysctls.ConfigureProxyARP.
+func (f *Fake) ConfigureProxyARP([]string) ([]string, error) { return nil, nil }
+
+// HasLooseARP returns true, as on a node with the kernel's default.
+func (f *Fake) HasLooseARP(string) bool { return true }
+
 // ConfigureDecap works like Sysctls.ConfigureDecap.
 func (f *Fake) ConfigureDecap(_, _ bool) ([]string, error) { return f.ConfigureDSR() }
 

@@ -198,11 +198,12 @@ var (
 	})
 )
 
-// The sysctls of the isolated datapath.
+// The sysctls of proxy ARP and of the isolated datapath.
 var (
 	proxyDelay4 = registerSetting(setting{
-		path: "ipv4/neigh/IFACE/proxy_delay", value: "0", appliesWhen: "on the VIP's interface, with `--placement=isolated`",
-		reason: "proxy ARP answers without delay", sideEffect: "applies to all proxy ARP on the interface",
+		path: "ipv4/neigh/IFACE/proxy_delay", value: "0",
+		appliesWhen: "on the VIP's interface, with `--placement=isolated`, or if Calico's eBPF data plane forwards the VIP",
+		reason:      "proxy ARP answers without delay", sideEffect: "applies to all proxy ARP on the interface",
 	})
 	outsideFilter = registerSetting(setting{
 		path: "ipv4/conf/IFACE/rp_filter", value: "2", appliesWhen: "with the isolated datapath, on `fl-h`",

@@ -142,7 +142,7 @@ func (p connectivityKernel) CheckOpen(frontend model.Frontend) error {
 	if !open {
 		return errors.New("the port is not open in nftables")
 	}
-	if !p.node.Isolated() && lacksAddress(frontend.Addr) {
+	if !p.node.Isolated() && lacksAddress(frontend.Addr) && !p.Host.HasUnboundRoute(frontend.Addr) {
 		return errors.New("the VIP is not configured on any interface")
 	}
 	return nil

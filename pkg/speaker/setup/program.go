@@ -66,7 +66,7 @@ func AnnouncerConfig(logger klog.Logger, agent **speaker.Speaker, isolated bool)
 		Successors:    func(b model.Binding) []string { return (*agent).SuccessorMACs(b) },
 		Ignores:       func(mac string) bool { return (*agent).IgnoresHost(mac) },
 		IsForeign:     func(mac string) bool { return (*agent).IsForeignHost(mac) },
-		AnswersProbes: isolated,
+		AnswersProbes: func(vip netip.Addr) bool { return isolated || (*agent).IsUnbound(vip) },
 
 		PostponesRefresh: func() bool { return (*agent).MayBeCutOff() },
 		OnError: func(binding model.Binding, err error) {
