@@ -5,7 +5,6 @@ import (
 	"net"
 	"net/netip"
 	"slices"
-	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	utilnet "k8s.io/apimachinery/pkg/util/net"
@@ -17,12 +16,18 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// This file has the events that warn of other programs on the node that interfere with a VIP.
+// This file has the events and problems that warn of other programs on the node that interfere with a VIP.
 
 // warnAboutOtherPrograms emits the warnings that are checked in each reconcile.
 func (r *reports) warnAboutOtherPrograms(p *pass) {
 	r.warnAboutHostPortConflicts(p.outcome)
 	r.warnIfCalicoMayUseVIPAsNodeIP(p.outcome, r.view.network.interfacesWithCarrier)
+
+	if vip := p.outcome.ListedVIP; vip.IsValid() {
+		r.problems.Set("microk8s", reason.Problem{Finding: reason.MicroK8sRestarts.For(vip)})
+	} else {
+		r.problems.Clear("microk8s")
+	}
 }
 
 // warnAboutBoundVIPs emits the warnings that are checked only when the bound VIPs may have changed.
@@ -112,7 +117,9 @@ func (r *reports) warnIfCalicoMayUseVIPAsNodeIP(outcome datapath.Outcome, interf
 	}
 }
 
-func isCalicoInterface(item model.Interface) bool { return strings.HasPrefix(item.Name, "cali") }
+func isCalicoInterface(item model.Interface) bool {
+	return model.CalicoOf([]string{item.Name}).IsPresent
+}
 
 // firstAddressInLocalSubnet returns the first of the given addresses that is in the subnet of any given interface. It
 // returns an invalid address if there is none.

@@ -195,6 +195,7 @@ func (v *view) fillSnapshot(snapshot *plan.Snapshot) {
 
 	snapshot.Interfaces = withoutPodInterfaces(v.network.interfaces, snapshot.VIPs, snapshot.Routers)
 	snapshot.ProxyUsesIPVS = v.network.kubeProxyUsesIPVS
+	snapshot.Calico = v.network.calico
 	snapshot.Cilium = v.hostFacts.cachedCiliumSettings()
 	snapshot.MissingModule = v.hostFacts.cachedMissingKernelModule()
 
@@ -205,6 +206,7 @@ func (v *view) fillSnapshot(snapshot *plan.Snapshot) {
 func (v *view) fillFirstHeartbeat(info *leasefmt.Info) {
 	info.Addresses = truncateSlice(maxHeartbeatAddresses, v.network.nodeAddresses)
 	info.ProxyUsesIPVS = v.network.kubeProxyUsesIPVS
+	info.CalicoUsesEBPF = v.network.calico.UsesEBPF
 	info.Isolated = v.config.Isolated
 	info.MissingModule = v.hostFacts.cachedMissingKernelModule()
 }

@@ -29,6 +29,7 @@ type localNetwork struct {
 	nodeAddresses []netip.Addr
 	// kubeProxyUsesIPVS is true if kube-proxy runs in ipvs mode.
 	kubeProxyUsesIPVS bool
+	calico            model.Calico
 }
 
 // readLocalNetwork reads the node's interfaces and its own addresses from the kernel.
@@ -57,6 +58,7 @@ func readLocalNetwork(addresses datapath.Addresses, path *datapath.Datapath, pre
 		interfacesWithCarrier: interfacesWithCarrier(links),
 		nodeAddresses:         own,
 		kubeProxyUsesIPVS:     hasKubeProxyIPVSDevice(found),
+		calico:                model.CalicoOf(model.Map(found, func(i netif.Interface) string { return i.Name })),
 	}, nil
 }
 

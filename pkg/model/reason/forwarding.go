@@ -47,6 +47,9 @@ var (
 			"where plugins such as Calico enforce NetworkPolicies. %s"}
 )
 
+// IsolatedServiceProxy is the last argument of NoPolicyLoop for an isolated datapath beside kube-proxy in ipvs mode.
+const IsolatedServiceProxy = "use a forwarding mode other than ServiceProxy, or run the speakers with --placement=host"
+
 // Reasons why a port range does not work.
 var (
 	RangeToNodes = &Reason{Code: "RangeToNodes", Sentence: "a port range with backends of kind %s would expose every server that runs on " +

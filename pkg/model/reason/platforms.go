@@ -41,6 +41,18 @@ var NoHandoverModule = note("NoHandoverModule",
 	"planned moves to and from this node reset open connections, because its kernel does not have the module %[1]s",
 	"run modprobe %[1]s on the node. On Talos, add the module to machine.kernel.modules")
 
+// MicroK8sRestarts reports a VIP that has to be on its interface, on the only node of a MicroK8s cluster.
+var MicroK8sRestarts = note("MicroK8sRestarts",
+	"MicroK8s restarts all containers whenever an address such as VIP %s appears on the node's interface or leaves it, "+
+		"unless that check is turned off",
+	"to turn it off, run on the node: sudo touch /var/snap/microk8s/current/var/lock/no-cert-reissue")
+
+// CalicoOpensNodePorts reports a VIP that is a local address beside Calico's eBPF data plane. The second argument is the VIP
+// as a CIDR.
+var CalicoOpensNodePorts = &Reason{Code: "CalicoOpensNodePorts",
+	Sentence: "Calico's eBPF data plane serves all NodePorts at %s, regardless of source ranges",
+	Remedy:   "add %s to spec.bpfExcludeCIDRsFromNAT of FelixConfiguration default"}
+
 // CiliumUnread reports that Cilium's configuration cannot be read. Forwarding mode Transparent falls back to SNAT on
 // such a node.
 var CiliumUnread = note("CiliumUnread",

@@ -39,6 +39,16 @@ func HasAllPortsOpen(vip *v1alpha1.VIP) bool {
 	return slices.ContainsFunc(vip.Spec.Owners, func(o v1alpha1.Owner) bool { return o.OpenPorts })
 }
 
+// NeedsLocalAddress reports whether a VIP works only as a local address of its nodes. It does not if Calico's eBPF data
+// plane forwards all its ports.
+func NeedsLocalAddress(spec *v1alpha1.VIPSpec) bool {
+	opensAllPorts := slices.ContainsFunc(spec.Owners, func(o v1alpha1.Owner) bool { return o.OpenPorts })
+	if opensAllPorts || len(spec.Frontends) == 0 || spec.Gateway != "" {
+		return true
+	}
+	return slices.ContainsFunc(spec.Frontends, func(f v1alpha1.Frontend) bool { return !f.IsDelegated() || f.Egress != nil })
+}
+
 // ServiceOf returns the name of the Service that a frontend belongs to.
 func ServiceOf(frontend *v1alpha1.Frontend) types.NamespacedName {
 	return types.NamespacedName{Namespace: frontend.Service.Namespace, Name: frontend.Service.Name}

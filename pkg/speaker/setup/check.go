@@ -101,6 +101,8 @@ func (s hostChecker) checkOtherPrograms(ctx context.Context, returnPaths sysctl.
 	if !s.node.standalone() {
 		findings = append(findings, s.node.tunnelProbeFindings()...)
 		findings = append(findings, s.checkNetworkPolicies(ctx))
+	} else {
+		findings = append(findings, checkCalicoNodePorts(findCalico())...)
 	}
 	return append(findings, returnPaths, s.checkKubeProxy())
 }
@@ -286,7 +288,13 @@ func (s hostChecker) checkNetworkPolicies(ctx context.Context) sysctl.Finding {
 	}
 
 	if s.node.Isolated() {
-		return finding // with --placement=isolated, all packets pass the host's forward hook anyway
+		// All packets pass the host's forward hook anyway, except those of kube-proxy's IPVS.
+		if exists("/sys/class/net/"+model.KubeProxyDevice) && findCalico().IsPresent {
+			finding.State = sysctl.Note
+			finding.Detail = "with kube-proxy in ipvs mode, Calico does not enforce NetworkPolicies at IPv4 VIPs in forwarding mode ServiceProxy"
+			finding.Remedy = reason.IsolatedServiceProxy
+		}
+		return finding
 	}
 	if s.table == nil {
 		finding.State = sysctl.Note
