@@ -203,3 +203,42 @@ func TestImitatedCalicoPodsMeetTheSameSourceRangesOnAllNodes(t *testing.T) {
 	}
 	t.Run("with natOutgoing", check)
 }
+
+// felixCRD is the part of Calico's resource that the controller reads.
+const felixCRD = `{apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition, metadata: {name: felixconfigurations.crd.projectcalico.org},
+  spec: {group: crd.projectcalico.org, scope: Cluster, names: {plural: felixconfigurations, kind: FelixConfiguration},
+    versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}}]}}`
+
+// Calico's eBPF data plane has the device bpfin.cali, and serves NodePorts at each address with a local route. Here
+// kube-proxy forwards the Service in its place.
+func TestImitatedCalicoWithEBPFSeesNoVIPAsLocal(t *testing.T) {
+	s, ctx := connect(t)
+	skipIfIsolated(t, s)
+	s.TemporaryPool(t, scenario.OnNodes("n1"))
+	addresses := webService(t, s, "unbound", "n2")
+	waitUntilLocal := func(want bool) {
+		t.Helper()
+		must(t, scenario.Until(withTimeout(ctx, t), func() error {
+			routes, err := s.Output(ctx, "n1", "sh", "-ec", "ip -4 route show table all type local; ip -6 route show table all type local")
+			if i := slices.IndexFunc(addresses, func(a netip.Addr) bool { return strings.Contains(routes, " "+a.String()+" ") != want }); i >= 0 {
+				return fmt.Errorf("%s should be local: %t. The routes are:\n%s", addresses[i], want, routes)
+			}
+			return err
+		}))
+		must(t, s.Exec(ctx, "client", cluster.Stdio{}, "ip", "neigh", "flush", "all"))
+		for _, addr := range addresses {
+			s.WaitForAnswer(t, "client", addr, 80)
+		}
+	}
+	waitUntilLocal(true)
+
+	runShellWithCleanup(t, s, "n1", "ip link add bpfin.cali type veth peer name bpfout.cali", "ip link del bpfin.cali")
+	waitUntilLocal(false)
+
+	runShellWithCleanup(t, s, "control-plane", fmt.Sprintf(`echo '%s' | kubectl create -f -
+		kubectl wait --for=condition=established crd/felixconfigurations.crd.projectcalico.org
+		echo '{apiVersion: crd.projectcalico.org/v1, kind: FelixConfiguration, metadata: {name: default},
+			spec: {bpfExcludeCIDRsFromNAT: [%s/32, "%s/128"]}}' | kubectl create -f -`, felixCRD, addresses[0], addresses[1]),
+		"kubectl delete crd felixconfigurations.crd.projectcalico.org")
+	waitUntilLocal(true)
+}

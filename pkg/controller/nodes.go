@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,6 +18,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/client-go/informers"
+	"k8s.io/client-go/kubernetes"
 	corelisters "k8s.io/client-go/listers/core/v1"
 	"k8s.io/client-go/tools/cache"
 	"k8s.io/klog/v2"
@@ -42,6 +44,7 @@ type nodeNetworkCache struct {
 	getHeartbeatLease           func(name string) (*coordinationv1.Lease, bool)
 	infrastructureAddressOwners nodeinfo.AddressOwners
 	latestFacts                 atomic.Pointer[vipspec.Facts] // nil until the first refresh
+	calico                      calicoSettingsCache
 	// nodeCountByDefaultGateway has, for each default gateway, the number of nodes that report it.
 	nodeCountByDefaultGateway map[netip.Addr]int
 }
@@ -52,6 +55,33 @@ func (n *nodeNetworkCache) facts() *vipspec.Facts {
 		return facts
 	}
 	return &vipspec.Facts{}
+}
+
+// calicoPollInterval is how often the controller reads Calico's settings, if Calico uses eBPF. A Service that Calico forwards
+// is down from the moment when its address is excluded until the next read.
+const calicoPollInterval = 15 * time.Second
+
+// calicoSettingsCache holds the last settings of Calico that the controller could read.
+type calicoSettingsCache struct {
+	core     kubernetes.Interface
+	settings vipspec.CalicoSettings
+	readAt   time.Time
+}
+
+func (c *calicoSettingsCache) get(ctx context.Context, now time.Time) vipspec.CalicoSettings {
+	if now.Sub(c.readAt) < calicoPollInterval {
+		return c.settings
+	}
+	c.readAt = now
+
+	ctx, cancel := context.WithTimeout(ctx, reconcileTimeout/2)
+	defer cancel()
+	if excluded, err := kube.ReadCalicoExclusions(ctx, c.core.Discovery().RESTClient()); err != nil {
+		klog.FromContext(ctx).Error(err, "Cannot read the settings of Calico, will retry. Check that ClusterRole fairlead-controller is from this release")
+	} else {
+		c.settings = vipspec.CalicoSettings{IsKnown: true, Excluded: excluded}
+	}
+	return c.settings
 }
 
 // nodeSyncDelay is how long the controller collects changes of Nodes and speaker Leases before it rereads the node
@@ -70,6 +100,7 @@ func (c *Controller) cachedHeartbeatLeases() []*coordinationv1.Lease {
 func (c *Controller) watchNodes() error {
 	nodes := c.coreInformers.Core().V1().Nodes()
 	c.nodeNetworkCache.nodeLister = nodes.Lister()
+	c.nodeNetworkCache.calico.core = c.config.Core
 
 	c.nodeNetworkCache.leaseInformers = informers.NewSharedInformerFactoryWithOptions(c.config.Core, 0,
 		informers.WithNamespace(c.config.SpeakerNamespace), informers.WithTransform(trimCachedObject),
@@ -150,7 +181,7 @@ func (n *nodeNetworkCache) waitForBGPPeerCacheSync(ctx context.Context) {
 // `recheckAfter` is not 0, the caller must call refreshInfrastructureAddresses again after that time. The method also
 // updates n.nodeCountByDefaultGateway and n.latestFacts.
 func (n *nodeNetworkCache) refreshInfrastructureAddresses(
-	nodes []*corev1.Node, peers []*v1alpha1.BGPPeer, now time.Time,
+	ctx context.Context, nodes []*corev1.Node, peers []*v1alpha1.BGPPeer, now time.Time,
 ) (nodeInfos []nodeinfo.Node, ownerByAddress map[netip.Addr]nodeinfo.Owner, recheckAfter time.Duration) {
 	slices.SortFunc(nodes, func(a, b *corev1.Node) int { return strings.Compare(a.Name, b.Name) })
 	slices.SortFunc(peers, func(a, b *v1alpha1.BGPPeer) int { return strings.Compare(a.Name, b.Name) })
@@ -173,8 +204,14 @@ func (n *nodeNetworkCache) refreshInfrastructureAddresses(
 	}
 	kube.DropUnusedPodNetworks(nodeInfos)
 
-	n.latestFacts.Store(new(vipspec.NewFacts(nodeSubnets(nodes, nodeInfos), reports)))
 	_, recheckAfter = n.infrastructureAddressOwners.Update(nodeInfos, peers, now)
+	facts := vipspec.NewFacts(nodeSubnets(nodes, nodeInfos), reports)
+	if facts.CalicoUsesEBPF {
+		facts.Calico = n.calico.get(ctx, now)
+		recheckAfter = min(cmp.Or(recheckAfter, calicoPollInterval), calicoPollInterval)
+	}
+
+	n.latestFacts.Store(&facts)
 	return nodeInfos, n.infrastructureAddressOwners.All(), recheckAfter
 }
 
@@ -183,6 +220,7 @@ func reportOf(node *corev1.Node, info *leasefmt.Info) vipspec.Report {
 		NodeLabels:         node.Labels,
 		Isolated:           info.Isolated,
 		KubeProxyUsesIPVS:  info.ProxyUsesIPVS,
+		CalicoUsesEBPF:     info.CalicoUsesEBPF,
 		DeletedByKubeProxy: info.DeletedByKubeProxy,
 		Cilium:             info.Cilium,
 		MissingModule:      info.MissingModule,
@@ -245,7 +283,7 @@ func (c *Controller) syncNodeAddresses(ctx context.Context) error {
 	}
 
 	factsBefore := c.nodeNetworkCache.latestFacts.Load()
-	infos, owners, recheck := c.nodeNetworkCache.refreshInfrastructureAddresses(nodes, peers, c.config.Now())
+	infos, owners, recheck := c.nodeNetworkCache.refreshInfrastructureAddresses(ctx, nodes, peers, c.config.Now())
 	if recheck > 0 {
 		c.poolQueue.AddAfter(poolQueueItem{syncNodeAddresses: true}, recheck)
 	}

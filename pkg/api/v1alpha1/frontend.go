@@ -50,8 +50,8 @@ type Frontend struct {
 	// +optional
 	Forwarding Forwarding `json:"forwarding,omitempty"`
 	// fallback is set if the controller has replaced a default that cannot work. With KubeProxyIPVS (kube-proxy deleted
-	// the IPVS services) and NoIPVS, it has chosen the forwarding. With NoMaglev, it has chosen the scheduler, and
-	// with BGP possibly the forwarding.
+	// the IPVS services), NoIPVS and CalicoEBPF (Calico would serve NodePorts at the VIP), it has chosen the forwarding.
+	// With NoMaglev, it has chosen the scheduler, and with BGP possibly the forwarding.
 	// +optional
 	Fallback Fallback `json:"fallback,omitempty"`
 	// internalTraffic is ServiceProxy if the pool sets it and the Service supports it.
@@ -89,7 +89,7 @@ type Frontend struct {
 }
 
 // Fallback is the cause for which the controller has replaced a default setting of a frontend.
-// +kubebuilder:validation:Enum=KubeProxyIPVS;NoIPVS;NoMaglev
+// +kubebuilder:validation:Enum=KubeProxyIPVS;NoIPVS;NoMaglev;CalicoEBPF
 type Fallback string
 
 // The values of Fallback.
@@ -97,6 +97,7 @@ const (
 	FallbackKubeProxyIPVS Fallback = "KubeProxyIPVS"
 	FallbackNoIPVS        Fallback = "NoIPVS"
 	FallbackNoMaglev      Fallback = "NoMaglev"
+	FallbackCalicoEBPF    Fallback = "CalicoEBPF"
 )
 
 // Share lists the conditions under which a Service shares its addresses. Two Services can share an

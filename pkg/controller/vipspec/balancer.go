@@ -9,7 +9,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/api/meta"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
@@ -20,7 +19,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// This file decides who balances a port: Fairlead's IPVS, or the service proxy (kube-proxy, or Cilium in its place).
+// This file decides who balances a port: Fairlead's IPVS, or the service proxy (kube-proxy, or Cilium or Calico in its place).
 //
 // By default, IPVS balances all clients, and the Service's status has ipMode Proxy. Two fields of a frontend change that:
 //
@@ -31,29 +30,39 @@ import (
 // With either field the status has ipMode VIP (see IPMode), so the service proxy intercepts all of the Service's ports
 // on the address. That is why both fields apply to all ports of a Service or to none.
 //
-// A port arrives here with the forwarding mode of its annotation, or else of its pool (see withPoolSettings). Five
+// A port arrives here with the forwarding mode of its annotation, or else of its pool (see withPoolSettings). Six
 // passes follow, and each sees the result of the earlier ones:
 //
 //  1. applyServiceProxyMode honors a chosen mode ServiceProxy. If the service proxy cannot serve a port, IPVS does.
-//  2. keepSourceRangesFromCilium returns the ports to IPVS if Cilium might ignore their source ranges.
-//  3. replaceUnworkableDefaults switches to ServiceProxy if nobody has chosen a mode, and IPVS is missing or kube-proxy
-//     deletes its services. If only the scheduler mh is missing, IPVS stays, with another scheduler.
+//  2. keepPortsFromEBPF returns the ports to IPVS if Cilium or Calico might ignore them or their source ranges.
+//  3. replaceUnworkableDefaults switches to ServiceProxy if nobody has chosen a mode, and IPVS is missing, kube-proxy deletes
+//     its services, or Calico would open NodePorts. If only the scheduler mh is missing, IPVS stays, with another scheduler.
 //  4. applyInternalTrafficSetting leaves pods and nodes to the service proxy, if the pool asks for that.
 //  5. fallBackToCilium leaves the Service to Cilium if a setting of Cilium would make replies bypass IPVS.
+//  6. warnAboutCalicoNodePorts reports an address that still needs a setting of Calico.
 //
 // Backends of the kind NodePort are a separate choice: IPVS then picks a node, and the service proxy picks the pod.
 //
 // To see the result for a Service, read forwarding, internalTraffic and fallback in the frontends of its VIP object. The
 // Service's Allocated condition explains a fallback, and a setting that was not applied.
 
-// chooseBalancer runs the five passes. They change the requester's own frontends in place. `nodes` selects the nodes
-// that may hold the VIP, and `portConflict` is true if the requester did not get one of its ports.
-func (b *builder) chooseBalancer(frontends []v1alpha1.Frontend, nodes *metav1.LabelSelector, portConflict bool) (warnings []string) {
-	warnings = b.applyServiceProxyMode(frontends, portConflict)
-	warnings = append(warnings, b.keepSourceRangesFromCilium(frontends)...)
-	warnings = append(warnings, b.replaceUnworkableDefaults(frontends, nodes)...)
-	b.applyInternalTrafficSetting(frontends)
-	return append(warnings, b.fallBackToCilium(frontends)...)
+// chooseBalancer runs the six passes. They change the requester's own frontends in `spec`. `portConflict` is true if the
+// requester did not get one of its ports.
+func (b *builder) chooseBalancer(spec *v1alpha1.VIPSpec, portConflict bool) (warnings []string) {
+	warnings = b.applyServiceProxyMode(spec.Frontends, portConflict)
+	warnings = append(warnings, b.keepPortsFromEBPF(spec.Frontends)...)
+
+	obstacle := b.replaceUnworkableDefaults(spec)
+	// Without IPVS no node announces the VIP, and its status says why. So only kube-proxy and Calico cause a warning.
+	if obstacle != "" && b.cluster.deletedByKubeProxy.Contains(b.addr) {
+		warnings = append(warnings, "some connections can fail, because kube-proxy in ipvs mode keeps deleting Fairlead's IPVS services. "+
+			"Add the pool to kube-proxy's ipvs.excludeCIDRs, and set its nodePortAddresses to "+reason.NodePortAddresses+". "+
+			"Fairlead does not switch to forwarding mode ServiceProxy, because "+obstacle)
+	}
+
+	b.applyInternalTrafficSetting(spec.Frontends)
+	warnings = append(warnings, b.fallBackToCilium(spec.Frontends)...)
+	return append(warnings, b.warnAboutCalicoNodePorts(*spec, obstacle)...)
 }
 
 // IPMode returns the ipMode for a Service's address (KEP-1860): VIP if the Service leaves traffic to the service proxy,
@@ -146,18 +155,25 @@ func dropIPVSSettings(f *v1alpha1.Frontend) (droppedNames []string) {
 	return droppedNames
 }
 
-// keepSourceRangesFromCilium is pass 2. It replaces the forwarding mode ServiceProxy with Masquerade if Cilium might
-// ignore the source ranges of a Service. Cilium takes its packets before nftables can check them.
-func (b *builder) keepSourceRangesFromCilium(frontends []v1alpha1.Frontend) (warnings []string) {
-	why := b.whyCiliumMayIgnoreSourceRanges(frontends)
+// keepPortsFromEBPF is pass 2. It replaces the forwarding mode ServiceProxy with Masquerade if Cilium or Calico might ignore
+// a Service or its source ranges. Both take their packets before nftables can check them.
+func (b *builder) keepPortsFromEBPF(frontends []v1alpha1.Frontend) (warnings []string) {
+	plugin, why := "Cilium", b.whyCiliumMayIgnoreSourceRanges(frontends)
+	if why == "" {
+		plugin, why = "Calico", b.whyCalicoCannotForward(frontends)
+	}
+
 	for i := range frontends {
 		if f := &frontends[i]; why != "" && b.Owns(*f) && f.IsDelegated() {
 			f.Forwarding = v1alpha1.ForwardMasquerade
-			warnings = []string{"forwarding mode Masquerade is used instead of ServiceProxy. Cilium cannot forward the Service, because " + why}
+			warnings = []string{"forwarding mode Masquerade is used instead of ServiceProxy. " + plugin + " cannot forward the Service, because " + why}
 		}
 	}
 	return warnings
 }
+
+const onlyStrictSourceRanges = "it enforces source ranges only if they are in spec.loadBalancerSourceRanges, without surrounding spaces " +
+	"or leading zeros"
 
 // whyCiliumMayIgnoreSourceRanges explains why Cilium might allow clients outside the source ranges of a Service, if it
 // forwarded the Service's traffic. It returns "" if Cilium would enforce them, or does not replace kube-proxy.
@@ -168,37 +184,34 @@ func (b *builder) whyCiliumMayIgnoreSourceRanges(frontends []v1alpha1.Frontend) 
 	case b.cluster.ciliumMayIgnoreSourceRanges:
 		return "it might ignore spec.loadBalancerSourceRanges (Cilium's svcSourceRangeCheck is off)"
 	case b.HasLegacySourceRanges:
-		return "it enforces source ranges only if they are in spec.loadBalancerSourceRanges, without surrounding spaces or leading zeros"
+		return onlyStrictSourceRanges
 	}
 	return ""
 }
 
 // replaceUnworkableDefaults is pass 3. It replaces a default forwarding mode or scheduler that cannot work on this
-// cluster, or returns a warning if it must not. It never replaces or drops a setting that somebody has chosen.
+// cluster, or returns why it must not. It never replaces or drops a setting that somebody has chosen.
 //
 // The symptom ends with the replacement, so the frontends record its cause in the field fallback. The replacement lasts
 // as long as that cause.
-func (b *builder) replaceUnworkableDefaults(frontends []v1alpha1.Frontend, nodes *metav1.LabelSelector) (warnings []string) {
+func (b *builder) replaceUnworkableDefaults(spec *v1alpha1.VIPSpec) (obstacle string) {
+	frontends := spec.Frontends
 	before := firstWithFallback(b.stored)
 	// A Service that joins an address follows the others at once.
 	recorded := cmp.Or(before.Fallback, firstWithFallback(frontends).Fallback)
-	kernels := b.cluster.kernelsOf(nodes)
+	kernels := b.cluster.kernelsOf(spec.NodeSelector)
 
 	isBalanced := func(f v1alpha1.Frontend) bool { return b.Owns(f) && !f.IsDelegated() }
 	if cause := b.whyIPVSFails(kernels, recorded); cause != "" && slices.ContainsFunc(frontends, isBalanced) {
 		isFallback := func(f v1alpha1.Frontend) bool { return f.Fallback != "" && f.IsDelegated() }
 		hasSwitched := isFallback(before) || slices.ContainsFunc(frontends, isFallback)
-		obstacle := b.whyCannotFallBackToServiceProxy(frontends, hasSwitched)
+		obstacle = b.whyCannotFallBackToServiceProxy(frontends, hasSwitched)
+		if obstacle == "" && cause == v1alpha1.FallbackCalicoEBPF {
+			obstacle = b.whyKeepIPVSBesideCalico(spec)
+		}
 		if obstacle == "" {
 			b.fallBackToServiceProxy(frontends, cause)
-			return nil
-		}
-
-		// Without IPVS no node announces the VIP, and its status says why.
-		if b.cluster.deletedByKubeProxy.Contains(b.addr) {
-			warnings = []string{"some connections can fail, because kube-proxy in ipvs mode keeps deleting Fairlead's IPVS services. " +
-				"Add the pool to kube-proxy's ipvs.excludeCIDRs, and set its nodePortAddresses to " + reason.NodePortAddresses + ". " +
-				"Fairlead does not switch to forwarding mode ServiceProxy, because " + obstacle}
+			return ""
 		}
 	}
 
@@ -208,7 +221,7 @@ func (b *builder) replaceUnworkableDefaults(frontends []v1alpha1.Frontend, nodes
 	if scheduler := b.schedulerWithoutMaglev(kernels, before); scheduler != "" && !keepsMaglev {
 		b.fallBackToScheduler(frontends, scheduler)
 	}
-	return warnings
+	return obstacle
 }
 
 // firstWithFallback returns the first frontend that has a fallback, or the zero value.
@@ -231,6 +244,8 @@ func (b *builder) whyIPVSFails(k kernels, before v1alpha1.Fallback) v1alpha1.Fal
 		return v1alpha1.FallbackKubeProxyIPVS
 	case k.anyHasNoScheduler && (before == v1alpha1.FallbackNoIPVS || noNodeHasScheduler):
 		return v1alpha1.FallbackNoIPVS
+	case b.calicoOpensNodePorts():
+		return v1alpha1.FallbackCalicoEBPF
 	}
 	return ""
 }
@@ -252,6 +267,9 @@ func (b *builder) whyCannotFallBackToServiceProxy(frontends []v1alpha1.Frontend,
 	}
 
 	for _, f := range own {
+		if b.cluster.CalicoUsesEBPF {
+			f.Forwarding = "" // Calico keeps the client's IP, so Transparent loses nothing
+		}
 		if why := whyFrontendNeedsIPVS(f); why != "" {
 			return why
 		}

@@ -20,6 +20,11 @@ type Facts struct {
 	// NodeSubnets are the subnets that contain the addresses of the Node objects.
 	NodeSubnets []netip.Prefix
 
+	// CalicoUsesEBPF is true if a speaker that binds VIPs on its host runs beside Calico's eBPF data plane. The caller of
+	// NewFacts must then set Calico.
+	CalicoUsesEBPF bool
+	Calico         CalicoSettings
+
 	// Each of these fields is true if it is true for at least one speaker.
 	anySpeakerReported      bool
 	anySpeakerUsesOwnNetns  bool
@@ -49,6 +54,7 @@ type Report struct {
 	// Isolated is true if the speaker runs IPVS in a network namespace of its own.
 	Isolated          bool
 	KubeProxyUsesIPVS bool
+	CalicoUsesEBPF    bool
 	// DeletedByKubeProxy lists the ranges of VIPs whose IPVS services kube-proxy keeps deleting.
 	DeletedByKubeProxy []string
 	Cilium             model.Cilium
@@ -67,6 +73,7 @@ func NewFacts(nodeSubnets []netip.Prefix, reports []Report) Facts {
 		f.addCilium(report.Cilium)
 
 		if !report.Isolated {
+			f.CalicoUsesEBPF = f.CalicoUsesEBPF || report.CalicoUsesEBPF
 			deleted = append(deleted, report.DeletedByKubeProxy...)
 		}
 		if _, excluded := report.NodeLabels[corev1.LabelNodeExcludeBalancers]; !excluded {

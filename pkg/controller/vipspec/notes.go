@@ -32,6 +32,8 @@ func describeFallback(f v1alpha1.Frontend, byBGP bool) string {
 			"If kube-proxy's ipvs.excludeCIDRs now has the pool, you can set the pool's spec.forwarding to another mode"
 	case v1alpha1.FallbackNoIPVS:
 		return "Forwarding mode ServiceProxy is used, because nodes do not have the kernel modules for IPVS"
+	case v1alpha1.FallbackCalicoEBPF:
+		return "Forwarding mode ServiceProxy is used, because Calico's eBPF data plane would otherwise serve all NodePorts at the address"
 	default:
 		return describeSchedulerFallback(f, byBGP)
 	}

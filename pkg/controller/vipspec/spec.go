@@ -96,10 +96,10 @@ func Desired(c Contribution, vip *v1alpha1.VIP, pool *v1alpha1.VIPPool, cluster 
 	}
 
 	frontends, warnings, hasPortConflict := b.mergeFrontends(others)
-	warnings = append(warnings, b.chooseBalancer(frontends, spec.NodeSelector, hasPortConflict)...)
-	viprequest.SortFrontends(frontends)
-
 	spec.Frontends = frontends
+	warnings = append(warnings, b.chooseBalancer(&spec, hasPortConflict)...)
+	viprequest.SortFrontends(spec.Frontends)
+
 	spec.Owners = c.addOwner(spec.Owners)
 	return spec, warnings
 }

@@ -63,6 +63,11 @@ rules:
   - apiGroups: [fairlead.dev]
     resources: [nodequeries]
     verbs: [list, delete]
+  # Beside Calico's eBPF data plane: the addresses that it leaves to Fairlead.
+  - apiGroups: [crd.projectcalico.org, projectcalico.org]
+    resources: [felixconfigurations]
+    resourceNames: [default]
+    verbs: [get]
   # Say what was done and why something could not be; patch: count an event that repeats.
   - apiGroups: [""]
     resources: [events]
