@@ -32,6 +32,7 @@ nav:
           - start/requirements.md
           - start/install.md
           - start/platforms.md
+          - start/calico.md
           - start/cilium.md
           - start/networks.md
           - FAQ: start/faq.md
