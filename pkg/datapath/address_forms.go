@@ -22,7 +22,7 @@ func (s *applyStep) chooseAddressForms() {
 
 	forms := model.AddressForms{Unlisted: s.want.UnlistsVIPs}
 	for _, vip := range s.want.VIPs {
-		if vip.Unbound && len(vip.VirtualServices) == 0 {
+		if vip.StaysUnbound() {
 			forms.Unbound = append(forms.Unbound, vip.Addr)
 		}
 	}

@@ -144,7 +144,7 @@ func TestKernelUnboundVIPsOfferOnlyTheirOwnPorts(t *testing.T) {
 	n.wantAnswers("when bound again")
 	n.node.apply(bound)
 	if left := run(t, n.holder, "", "sh", "-ec", "ip link; ip rule; ip -4 neigh show proxy"); strings.Contains(left, "veth-fl") ||
-		strings.Contains(left, "7474") || strings.Contains(left, vips[0]) {
+		strings.Contains(left, "lookup 756") || strings.Contains(left, vips[0]) {
 		t.Errorf("something of the unbound form is left:\n%s", left)
 	}
 }

@@ -24,7 +24,7 @@ func (k *Kernel) setRoutingTable(family, table, priority int, from []string, rou
 	return changed + made, errors.Join(err, failure)
 }
 
-// setRoutes sets the routes of a table. Fairlead's rules and routes use the protocol RTPROT_KERNEL, because
+// setRoutes sets the permanent routes of a table. Fairlead's rules and routes use the protocol RTPROT_KERNEL, because
 // systemd-networkd removes other programs' rules and routes unless they have that protocol.
 func (k *Kernel) setRoutes(family, table int, routes []netlink.Route) (changed int, err error) {
 	have, err := dumpWithRetry(func() ([]netlink.Route, error) {
@@ -38,7 +38,9 @@ func (k *Kernel) setRoutes(family, table int, routes []netlink.Route) (changed i
 	}
 	others := map[string]netlink.Route{}
 	for _, route := range have {
-		others[route.Dst.String()] = route
+		if route.CacheInfo == nil || route.CacheInfo.Expires == 0 {
+			others[route.Dst.String()] = route
+		}
 	}
 	for _, route := range routes {
 		route.Table = table

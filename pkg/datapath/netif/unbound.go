@@ -22,7 +22,8 @@ import (
 //
 //   - An IPv4 route cannot expire by itself. So the VIP is the peer of a link-local address, whose route expires with that
 //     address. The kernel answers proxy ARP only while the VIP's route leads through another interface.
-//   - An IPv6 VIP has a route of the type anycast. The nftables chain ndp-fence requires it in place of the address.
+//   - An IPv6 VIP has a route of the type anycast, so that unicast neighbour solicitations reach the node. The kernel
+//     answers proxy NDP even without a route, so the nftables chain ndp-fence looks for a copy of the route in fenceTable.
 //
 // The rules in unbound.nft end the packets that Calico has not taken.
 
@@ -33,10 +34,16 @@ const unboundLAN, unboundBGP = "veth-fl-vip-lan", "veth-fl-vip-bgp"
 // unboundAnchor is the address whose peers are the IPv4 VIPs. The nftables rules close it, like the placeholders of tunnels.
 var unboundAnchor = netip.MustParseAddr("169.254.74.86")
 
-// ownConnectionsTable routes this node's own connections to unbound IPv4 VIPs through lo, where Calico translates them.
-const ownConnectionsTable, ownConnectionsPriority = 7474, 74
+const (
+	// ownConnectionsTable sends this node's own connections to unbound VIPs through the device on which Calico translates them.
+	ownConnectionsTable = 7566
+	// fenceTable applies only to the node's own ICMPv6 packets. It prohibits each unbound VIP, unless a route with a
+	// lifetime overrides that.
+	fenceTable      = 7567
+	unboundPriority = 74
+)
 
-// prepareUnbound creates the devices and the routing table that unbound VIPs need, and returns the number of changes.
+// prepareUnbound creates the devices and the routing rules that unbound VIPs need, and returns the number of changes.
 func (k *Kernel) prepareUnbound(vips []netip.Addr) (changed int, err error) {
 	if _, err := k.linkByName(unboundLAN); errors.As(err, &netlink.LinkNotFoundError{}) {
 		if err := k.handle.LinkAdd(&netlink.Veth{Name: unboundLAN, PeerName: unboundBGP}); err != nil {
@@ -49,30 +56,69 @@ func (k *Kernel) prepareUnbound(vips []netip.Addr) (changed int, err error) {
 		return changed + made, err
 	}
 
-	routed, err := k.routeOwnConnections(vips)
+	routed, err := k.setUnboundRouting(vips)
 	return changed + made + routed, err
 }
 
-// routeOwnConnections fills ownConnectionsTable. Its routes need no lifetime, because Calico serves a VIP on every node.
-func (k *Kernel) routeOwnConnections(vips []netip.Addr) (changed int, err error) {
-	var routes []netlink.Route
-	var from []string
+// setUnboundRouting sets the rules and the permanent routes of both tables. Those of ownConnectionsTable need no lifetime,
+// because Calico serves a VIP on every node.
+func (k *Kernel) setUnboundRouting(vips []netip.Addr) (changed int, err error) {
+	record := func(made int, failure error) {
+		changed += made
+		err = errors.Join(err, failure)
+	}
+	ownPackets := func(isNeeded bool, ipProtos ...int) ruleSelector {
+		if !isNeeded {
+			return ruleSelector{}
+		}
+		return ruleSelector{inputInterfaces: []string{"lo"}, ipProtos: ipProtos}
+	}
+
+	for _, family := range []int{unix.AF_INET, unix.AF_INET6} {
+		routes := k.routesThroughCalico(family, vips)
+		record(k.setRoutes(family, ownConnectionsTable, routes))
+		record(k.setRules(family, ownConnectionsTable, unboundPriority, ownPackets(len(routes) > 0, unix.IPPROTO_TCP, unix.IPPROTO_UDP)))
+	}
+
+	var fences []netlink.Route
 	for _, vip := range vips {
-		if vip.Is4() {
-			routes = append(routes, hostRoute(vip, loopback, unix.RT_SCOPE_LINK, unix.RTN_UNICAST))
-			from = []string{"lo"}
+		if vip.Is6() {
+			fences = append(fences, hostRoute(vip, loopback, unix.RT_SCOPE_UNIVERSE, unix.RTN_PROHIBIT))
 		}
 	}
-	return k.setRoutingTable(unix.AF_INET, ownConnectionsTable, ownConnectionsPriority, from, routes)
+	record(k.setRoutes(unix.AF_INET6, fenceTable, fences))
+	record(k.setRules(unix.AF_INET6, fenceTable, unboundPriority, ownPackets(len(fences) > 0, unix.IPPROTO_ICMPV6)))
+	return changed, err
 }
 
-// RemoveUnbound removes the devices and the routing table of unbound VIPs, and returns the number of changes. It does nothing
+// routesThroughCalico returns routes like those that Calico has for ClusterIPs. Their gateway is the permanent neighbour on
+// its device. A family that Calico does not serve has none, and gets no routes.
+func (k *Kernel) routesThroughCalico(family int, vips []netip.Addr) (routes []netlink.Route) {
+	link, err := k.linkByName(model.CalicoEBPFDevice)
+	if err != nil {
+		return nil
+	}
+	neighbours, _ := k.handle.NeighList(link.Attrs().Index, family) // the next resync tries again
+	gateway := slices.IndexFunc(neighbours, func(n netlink.Neigh) bool { return n.State == netlink.NUD_PERMANENT })
+
+	for _, vip := range vips {
+		if gateway >= 0 && addressFamily(vip) == family {
+			route := hostRoute(vip, link.Attrs().Index, unix.RT_SCOPE_UNIVERSE, unix.RTN_UNICAST)
+			route.Gw = neighbours[gateway].IP
+			route.Flags = unix.RTNH_F_ONLINK
+			routes = append(routes, route)
+		}
+	}
+	return routes
+}
+
+// RemoveUnbound removes the devices and the routing rules of unbound VIPs, and returns the number of changes. It does nothing
 // in fairlead-lb, which may share a host with a speaker.
 func (k *Kernel) RemoveUnbound() (changed int, err error) {
 	if k.unboundIndex(unboundLAN) == 0 {
 		return 0, nil
 	}
-	changed, err = k.routeOwnConnections(nil)
+	changed, err = k.setUnboundRouting(nil)
 	if err != nil {
 		return changed, err
 	}
@@ -108,7 +154,7 @@ func (k *Kernel) listUnbound(index int) (vips []netip.Addr, err error) {
 		return nil, nil
 	}
 	routes, err := dumpWithRetry(func() ([]netlink.Route, error) {
-		return k.handle.RouteListFiltered(netlink.FAMILY_ALL, &netlink.Route{LinkIndex: index}, netlink.RT_FILTER_OIF|netlink.RT_FILTER_TABLE)
+		return k.handle.RouteListFiltered(netlink.FAMILY_ALL, &netlink.Route{LinkIndex: index}, netlink.RT_FILTER_OIF)
 	})
 	if err != nil {
 		return nil, fmt.Errorf("list the routes of the VIPs that Calico forwards: %w", err)
@@ -142,6 +188,7 @@ func addrOf(ip []byte) netip.Addr {
 // entries in known.
 func (k *Kernel) announceUnbound(vips []indexedBinding, lifetime time.Duration, known map[model.Binding]bool) map[netip.Addr]error {
 	failed := k.writeUnbound(unboundLAN, addrsOf(vips), addUnboundOp(lifetime))
+	maps.Copy(failed, k.writeUnbound(unboundLAN, addrsOf(onlyIPv6(vips)), openFenceOp(lifetime)))
 	maps.Copy(failed, k.addProxies(withoutFailed(vips, failed), known))
 	return failed
 }
@@ -177,6 +224,17 @@ func addUnboundOp(lifetime time.Duration) addressOp {
 	}}
 }
 
+// openFenceOp lets the node answer NDP for unbound VIPs for a lifetime. Nothing undoes it, because a VIP that leaves the
+// node loses its proxy entry.
+func openFenceOp(lifetime time.Duration) addressOp {
+	return addressOp{errorFormat: "allow NDP for %s on %s", ignoredErrors: []error{unix.EEXIST}, newRequest: func(a indexedBinding) *nl.NetlinkRequest {
+		request := anycastRequest(a, unix.RTM_NEWROUTE, unix.NLM_F_CREATE)
+		request.AddData(nl.NewRtAttr(unix.RTA_TABLE, nl.Uint32Attr(fenceTable)))
+		request.AddData(nl.NewRtAttr(unix.RTA_EXPIRES, nl.Uint32Attr(uint32(ceilSeconds(lifetime)))))
+		return request
+	}}
+}
+
 // removeUnboundOp undoes addUnboundOp.
 var removeUnboundOp = addressOp{errorFormat: "remove the route of %s from %s",
 	ignoredErrors: []error{unix.EADDRNOTAVAIL, unix.ENODEV, unix.ESRCH},
@@ -200,11 +258,10 @@ func peerRequest(a indexedBinding, message, flags int) *nl.NetlinkRequest {
 
 func anycastRequest(a indexedBinding, message, flags int) *nl.NetlinkRequest {
 	request := nl.NewNetlinkRequest(message, flags)
-	request.AddData(&nl.RtMsg{
-		Family: unix.AF_INET6, Dst_len: 128, Table: unix.RT_TABLE_LOCAL, Protocol: unix.RTPROT_KERNEL, Type: unix.RTN_ANYCAST,
-	})
+	request.AddData(&nl.RtMsg{Family: unix.AF_INET6, Dst_len: 128, Table: unix.RT_TABLE_MAIN, Protocol: unix.RTPROT_KERNEL, Type: unix.RTN_ANYCAST})
 	request.AddData(nl.NewRtAttr(unix.RTA_DST, a.Addr.AsSlice()))
 	request.AddData(nl.NewRtAttr(unix.RTA_OIF, nl.Uint32Attr(uint32(a.ifIndex))))
+	request.AddData(nl.NewRtAttr(unix.RTA_PRIORITY, nl.Uint32Attr(1))) // before the permanent routes to the same address
 	return request
 }
 

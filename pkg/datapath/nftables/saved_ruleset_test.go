@@ -32,12 +32,13 @@ func allForwardings() model.NodeState {
 		s.ForwardGuards[i].Closed, s.ForwardGuards[i].LocalBridges = links[:1], links
 	}
 	s.AvoidsUDPNodePorts = true
+	s.VIPs = s.VIPs.With(&model.VIP{Addr: netip.MustParseAddr("fd00::103"), Unbound: true})
 	s.TunnelPeers = addrs("10.0.0.1", "fd00::1")
 	s.PodSourceIPs = map[netip.Addr]netip.Addr{s.Pods[0]: s.TunnelPeers[0], s.Pods[1]: s.TunnelPeers[1]}
 	for i, addr := range addrs("10.0.0.101", "fd00::101") {
 		tcp, udp := model.Frontend{Addr: addr, Port: 80, Proto: model.TCP}, model.Frontend{Addr: addr, Port: 53, Proto: model.UDP}
 		s.VIPs = s.VIPs.With(&model.VIP{
-			Addr: addr, Exposed: true, Unbound: true, VirtualServices: virtualServices(model.Direct, tcp, tcp.Outside(), tcp.Decap(), tcp.ForSYNs()),
+			Addr: addr, Exposed: true, VirtualServices: virtualServices(model.Direct, tcp, tcp.Outside(), tcp.Decap(), tcp.ForSYNs()),
 			DivertedSYNs: []model.Frontend{tcp}, AwaitingPod: []model.Frontend{tcp},
 			// tcp is still in IPVS too, as during a handover
 			ServiceProxyFrontends: model.Sorted([]model.Frontend{tcp, udp}, model.Frontend.Compare),
