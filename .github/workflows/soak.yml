@@ -20,7 +20,7 @@ jobs:
         target: >-
           ${{ fromJSON(inputs.targets || '["soak-random", "soak-lab", "test-upgrade", "test-upgrade-lb",
           "test-lab NAME=keepalived", "test-chart", "test-chart-helm3", "test-alerts", "test-oldest", "dist", "test-debian-kernels",
-          "test-tour NAME=ipvs FAIRLEAD_KUBERNETES_VERSION=1.30.3", "test-tour NAME=ipvs FAIRLEAD_KUBERNETES_VERSION=1.37.2"]') }}
+          "test-tour NAME=ipvs FAIRLEAD_KUBERNETES_VERSION=1.30.3", "test-tour NAME=ipvs FAIRLEAD_KUBERNETES_VERSION=1.38.0"]') }}
     runs-on: ubuntu-24.04
     timeout-minutes: 340 # GitHub ends a job after 360
     steps:
