@@ -20,8 +20,8 @@ func TestOnlyALivingSpeakerWithTheAddressConfirmsAnAnnouncement(t *testing.T) {
 	}{
 		"the holder has it":               {boundVIPsByLiveNode{"n1": has, "n2": lacks}, true},
 		"a successor has it":              {boundVIPsByLiveNode{"n2": has}, true},
-		"an older holder lists no VIPs":   {boundVIPsByLiveNode{"n1": nil}, true},
-		"an older standby lists no VIPs":  {boundVIPsByLiveNode{"n2": nil}, false},
+		"the holder lists no VIPs":        {boundVIPsByLiveNode{"n1": nil}, true},
+		"a standby lists no VIPs":         {boundVIPsByLiveNode{"n2": nil}, false},
 		"the holder lives, and lacks it":  {boundVIPsByLiveNode{"n1": lacks, "n2": lacks}, false},
 		"no speaker renews its heartbeat": {boundVIPsByLiveNode{}, false},
 	} {

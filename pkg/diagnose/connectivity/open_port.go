@@ -141,7 +141,7 @@ func openPortPaths(facts *Facts, way *Target) (paths []Path) {
 }
 
 func (j *judge) openPortPath() Path {
-	// The announcement does not depend on the port, and speakers of older releases report nothing about an open port.
+	// The announcement does not depend on the port.
 	ofAddress := newJudge(j.Facts, j.Target, nil)
 	ofAddress.call = j.call
 	path := ofAddress.path()

@@ -91,14 +91,8 @@ func (c *Cluster) heldVIPsByNode() map[string]leasefmt.RebootBlockers {
 // rebootBlockers returns what a node's speaker reports, completed by the Leases. These may be newer than the report, and
 // a speaker that is starting has none.
 func (c *Cluster) rebootBlockers(node string, held leasefmt.RebootBlockers) (blockers leasefmt.RebootBlockers) {
-	info := c.facts.Heartbeats[node].Info
-	if info.RebootBlockers != nil {
-		blockers = *info.RebootBlockers
-	} else {
-		blockers.Finishing = len(info.Handovers.Keeping)
-		for _, kept := range info.Handovers.Keeping {
-			blockers.ExtendUntil(kept.Until)
-		}
+	if reported := c.facts.Heartbeats[node].Info.RebootBlockers; reported != nil {
+		blockers = *reported
 	}
 
 	if !c.live[node] && c.facts.Now.After(blockers.Until) {
@@ -128,7 +122,7 @@ func (c *Cluster) whyRebootIsUnknown(node *corev1.Node, pod *corev1.Pod, in *Ins
 	case fault != "", isSilent, c.dead[node.Name]:
 		return "its speaker is not ready, or is not responding"
 	case heartbeat.Info.RebootBlockers == nil:
-		return "its speaker has not reported its VIPs yet. If this lasts, upgrade the speaker"
+		return "its speaker has not reported its VIPs yet"
 	}
 	return ""
 }

@@ -52,13 +52,9 @@ var rebootCases = map[string]struct {
 		f.HolderLeases["192.0.2.10"] = leasefmt.Holding{Holder: f.Heartbeats["n1"].Identity}
 		f.VIPs[0].Status.Node = "n1"
 	}, false, true, "is in maintenance, but still holds 1 VIP. If this lasts, run: kubectl fairlead why 192.0.2.10"},
-	"the speaker is older, or has not seen the cordon": {func(f *Facts, _ *Installation) { f.drain("n1", nil) }, false, true, "has not reported"},
-	"an older speaker finishes connections": {func(f *Facts, _ *Installation) {
-		f.drain("n1", nil)
-		f.changeHeartbeats(func(i *leasefmt.Info) { i.Handovers.Keeping = []model.KeptVIP{{Until: now.Add(time.Minute)}} }, "n1")
-	}, false, true, "connections of 1 VIP, until 12:01:00 UTC"},
-	"the speaker has missed a renewal": {func(f *Facts, _ *Installation) { f.ageHeartbeat("n1", 20*time.Second) }, false, true, "not responding"},
-	"the speaker is down":              {func(f *Facts, _ *Installation) { f.ageHeartbeat("n1", time.Hour) }, false, false, "not responding"},
+	"the speaker has not seen the cordon": {func(f *Facts, _ *Installation) { f.drain("n1", nil) }, false, true, "has not reported"},
+	"the speaker has missed a renewal":    {func(f *Facts, _ *Installation) { f.ageHeartbeat("n1", 20*time.Second) }, false, true, "not responding"},
+	"the speaker is down":                 {func(f *Facts, _ *Installation) { f.ageHeartbeat("n1", time.Hour) }, false, false, "not responding"},
 	"the speaker is inactive": {func(f *Facts, _ *Installation) {
 		f.ageHeartbeat("n1", time.Hour)
 		f.changeHeartbeats(func(i *leasefmt.Info) { i.Inactive = true }, "n1")
