@@ -2,7 +2,7 @@
 # authorities. It has no shell.
 # Both stages run on the builder's architecture whatever the image is for, so that nothing is emulated.
 # The base images name their registry, because podman assumes none.
-FROM --platform=$BUILDPLATFORM docker.io/library/golang:1.27-bookworm AS build
+FROM --platform=$BUILDPLATFORM docker.io/library/golang:1.27-trixie AS build
 ARG TARGETARCH
 ARG VERSION=devel
 WORKDIR /src
@@ -18,18 +18,21 @@ RUN --mount=type=cache,target=/go/pkg/mod --mount=type=cache,target=/root/.cache
       -o /out/bin/ $programs \
  && bash licenses.sh /out/share/licenses $programs
 
-FROM --platform=$BUILDPLATFORM docker.io/library/debian:bookworm-slim AS tools
+FROM --platform=$BUILDPLATFORM docker.io/library/debian:trixie-slim AS tools
 ARG TARGETARCH
 WORKDIR /debs
 RUN dpkg --add-architecture $TARGETARCH && apt-get update \
  && apt-get install -y --no-install-recommends mmdebstrap
-RUN mmdebstrap --variant=extract --architectures=$TARGETARCH --include=kmod \
-      --extract-hook='cp "$1"/var/cache/apt/archives/*.deb /debs' bookworm /tools \
+# kmod loads the two libraries for compressed modules at run time, and its package does not depend on them.
+RUN mmdebstrap --variant=extract --architectures=$TARGETARCH --include=kmod,liblzma5,libzstd1 \
+      --extract-hook='cp "$1"/var/cache/apt/archives/*.deb /debs' trixie /tools \
  && rm -rf /tools/dev /tools/var /tools/usr/lib/udev
 # These two packages come without their dependencies, which only their scripts need. base-files has the
-# name of the distribution, and the licences that the other packages refer to.
+# name of the distribution, the licences that the other packages refer to, and the links from /lib and /lib64
+# into /usr, without which modprobe does not find its loader.
 RUN apt-get download base-files:$TARGETARCH ca-certificates \
  && dpkg-deb --fsys-tarfile base-files_*.deb | tar -x -C /tools ./etc/os-release ./usr/lib/os-release ./usr/share \
+      ./bin ./sbin --wildcards './lib*' \
  && dpkg-deb --fsys-tarfile ca-certificates_*.deb | tar -x -C /tools ./usr/share \
  && mkdir -p /tools/etc/ssl/certs \
  && awk 1 /tools/usr/share/ca-certificates/mozilla/*.crt > /tools/etc/ssl/certs/ca-certificates.crt

@@ -39,13 +39,15 @@ done
 has() { docker image inspect "$1" >/dev/null 2>&1; }
 build() { docker build --network host "$@" >&2; }
 
-# Without documentation, as the official image is.
-has debian:bookworm-slim ||
-  mmdebstrap --variant=minbase --dpkgopt='path-exclude=/usr/share/doc/*' \
-    --dpkgopt='path-exclude=/usr/share/locale/*' --dpkgopt='path-exclude=/usr/share/man/*' \
-    bookworm - | docker import - debian:bookworm-slim >&2
-has golang:1.27-bookworm || build -t golang:1.27-bookworm -f - / <<END
-FROM debian:bookworm-slim
+# Without documentation, as the official images are. The nodes use bookworm, and Fairlead's image uses trixie.
+for suite in bookworm trixie; do
+  has debian:$suite-slim ||
+    mmdebstrap --variant=minbase --dpkgopt='path-exclude=/usr/share/doc/*' \
+      --dpkgopt='path-exclude=/usr/share/locale/*' --dpkgopt='path-exclude=/usr/share/man/*' \
+      $suite - | docker import - debian:$suite-slim >&2
+done
+has golang:1.27-trixie || build -t golang:1.27-trixie -f - / <<END
+FROM debian:trixie-slim
 COPY $(go env GOROOT) /usr/local/go
 COPY etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 ENV GOPATH=/go PATH=/usr/local/go/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
