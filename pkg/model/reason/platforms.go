@@ -3,7 +3,7 @@ package reason
 import "github.com/fairlead/fairlead/pkg/version"
 
 var excludeOnTalos = `exclude the pool, as in "!192.0.2.16/28", in kubelet's nodeIP.validSubnets and in ` +
-	version.LinkDocs("cluster.etcd.advertisedSubnets (docs/start/recipes.md#talos)")
+	version.LinkDocs("etcd's advertisedSubnets (docs/start/recipes.md#talos)")
 
 const forFloatingIP = "if the address is a floating IP that a provider routes to one node, set spec.forwarding of the VIPPool to ServiceProxy"
 
