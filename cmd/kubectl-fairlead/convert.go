@@ -149,8 +149,9 @@ func fitToCluster(cmd *cobra.Command, conn *connection, result *convert.Result) 
 		return err
 	}
 	used, _ := reader.ServiceAddresses(cmd.Context()) // printForecast reports if the Services cannot be read
-	for _, note := range result.KeepAvoidedAddresses(used) {
-		fmt.Fprintln(cmd.ErrOrStderr(), note)
+	notes := result.KeepAvoidedAddresses(used)
+	for _, note := range append(notes, result.KeepServiceInterfaces(used, cluster.ChooseInterfaces)...) {
+		fmt.Fprintln(cmd.ErrOrStderr(), printable.Line(note))
 	}
 	var pools []*v1alpha1.VIPPool
 	for i := range result.Pools {

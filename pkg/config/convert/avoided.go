@@ -12,8 +12,8 @@ import (
 
 // KeepAvoidedAddresses adds pools for the used addresses that spec.avoidBuggyIPs removes from a pool, and returns a note
 // for each new pool. kube-vip never assigns such an address by itself, but serves it on request.
-func (r *Result) KeepAvoidedAddresses(used []netip.Addr) (notes []string) {
-	used = slices.Compact(model.Sorted(slices.Clone(used), netip.Addr.Compare))
+func (r *Result) KeepAvoidedAddresses(addresses []ServiceAddress) (notes []string) {
+	used := model.SortedUnique(model.Map(addresses, func(a ServiceAddress) netip.Addr { return a.Addr }), netip.Addr.Compare)
 	for i, pool := range r.Pools {
 		if !pool.Spec.AvoidBuggyIPs {
 			continue
@@ -28,19 +28,30 @@ func (r *Result) KeepAvoidedAddresses(used []netip.Addr) (notes []string) {
 		if len(avoided) == 0 {
 			continue
 		}
-		static := pool.DeepCopy()
-		for slices.ContainsFunc(r.Pools, func(p v1alpha1.VIPPool) bool { return p.Name == static.Name }) {
-			static.Name += "-static"
-		}
-		static.Spec.Addresses, static.Spec.Exclude = avoided, nil
-		static.Spec.AvoidBuggyIPs, static.Spec.AutoAssign = false, new(false)
-		r.Pools[i].Spec.Exclude = slices.Concat(pool.Spec.Exclude, avoided) // or the two pools would overlap
-		r.Pools = append(r.Pools, *static)
-		if slices.Contains(r.ProxyPools, pool.Name) {
-			r.ProxyPools = append(r.ProxyPools, static.Name)
-		}
+		static := r.splitPool(i, "static", avoided)
 		notes = append(notes, fmt.Sprintf("VIPPool/%s was added, so that Services keep the addresses that spec.avoidBuggyIPs removes from VIPPool %q",
 			static.Name, pool.Name))
 	}
 	return notes
+}
+
+// splitPool moves addresses from the pool at an index to a new pool with the same settings, and returns the new pool.
+// Only Services that already have or request these addresses get them.
+func (r *Result) splitPool(index int, suffix string, addresses []v1alpha1.AddressRange) *v1alpha1.VIPPool {
+	source := &r.Pools[index]
+	pool := source.DeepCopy()
+	for slices.ContainsFunc(r.Pools, func(p v1alpha1.VIPPool) bool { return p.Name == pool.Name }) {
+		pool.Name += "-" + suffix
+	}
+	pool.Spec.Addresses, pool.Spec.Exclude = addresses, nil
+	pool.Spec.AvoidBuggyIPs, pool.Spec.AutoAssign = false, new(false)
+	source.Spec.Exclude = unique(slices.Concat(source.Spec.Exclude, addresses)) // or the two pools would overlap
+
+	for _, names := range []*[]string{&r.ProxyPools, &r.kubeVIPPools} {
+		if slices.Contains(*names, source.Name) {
+			*names = append(*names, pool.Name)
+		}
+	}
+	r.Pools = append(r.Pools, *pool)
+	return &r.Pools[len(r.Pools)-1]
 }

@@ -33,6 +33,9 @@ type Result struct {
 	LacksPools bool
 	// ProxyPools names the pools whose old load balancer left all balancing to the service proxy.
 	ProxyPools []string
+
+	// kubeVIPPools names the pools that come from kube-vip.
+	kubeVIPPools []string
 }
 
 // Empty reports whether nothing was converted.

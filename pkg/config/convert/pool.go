@@ -129,7 +129,7 @@ func formatRange(text string, r iprange.Range) string {
 // interfaceNames returns the interface names in fields. It omits those that a VIPPool would reject, with a note.
 func interfaceNames(fields ...*node) (out []string) {
 	for _, field := range fields {
-		if name := field.text(); name == "" || len(name) > maxInterfaceName || strings.ContainsAny(name, " \t\r\n\f/,") {
+		if name := field.text(); !isInterfaceName(name) {
 			field.note("is not a valid interface name",
 				fmt.Sprintf("the interface is not converted. An interface name must have 1 to %d characters, and no spaces, "+
 					"slashes or commas", maxInterfaceName))
@@ -138,6 +138,10 @@ func interfaceNames(fields ...*node) (out []string) {
 		}
 	}
 	return out
+}
+
+func isInterfaceName(name string) bool {
+	return name != "" && len(name) <= maxInterfaceName && !strings.ContainsAny(name, " \t\r\n\f/,")
 }
 
 // checkListSizes returns a problem if a list of a pool is longer than its schema allows, or an
