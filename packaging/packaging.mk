@@ -44,7 +44,7 @@ relay.yaml:
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64
 DIST_URL ?= https://github.com/fairlead/fairlead/releases/download/$(VERSION)
 DIST_FLAGS ?= -trimpath
-NFPM ?= $(GO) run github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.49.2
+NFPM ?= $(GO) run github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.49.1
 DIST_DIR := dist
 .PHONY: dist
 dist: $(if $(HELM),,bin/helm)
