@@ -1,7 +1,7 @@
 version: 2
 updates:
   - package-ecosystem: gomod
-    directories: [/, /charts]
+    directories: [/, /charts, /charts/helm]
     schedule: {interval: weekly}
     groups:
       kubernetes: {patterns: ["k8s.io/*", "sigs.k8s.io/*"]}
