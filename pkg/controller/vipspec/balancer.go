@@ -279,7 +279,7 @@ func (b *builder) whyCannotFallBackToServiceProxy(frontends []v1alpha1.Frontend,
 	}
 
 	// kube-proxy in ipvs mode serves all ports of an address or none. A Service that joins later must not undo the switch.
-	if !hasSwitched && slices.ContainsFunc(others, mayNeedIPVS) {
+	if !hasSwitched && slices.ContainsFunc(others, b.mayNeedIPVS) {
 		return "another Service on this address needs IPVS"
 	}
 	return ""
@@ -294,9 +294,14 @@ func (b *builder) hasChosenMode() bool {
 
 // mayNeedIPVS reports whether the frontend of another Service may be unable to fall back to the mode ServiceProxy. The
 // frontend does not show where its mode and its source ranges come from, so both count.
-func mayNeedIPVS(f v1alpha1.Frontend) bool {
+func (b *builder) mayNeedIPVS(f v1alpha1.Frontend) bool {
 	if f.IsDelegated() {
 		return false
+	}
+	if b.cluster.CalicoUsesEBPF && !b.cluster.kubeProxyUsesIPVS {
+		// Calico and IPVS can share an address, so a wrong guess does no harm. Only a certain need counts.
+		f.Forwarding = ""
+		return whyFrontendNeedsIPVS(f) != ""
 	}
 	return f.Forwarding != "" || len(f.ClientRanges()) > 0 || whyFrontendNeedsIPVS(f) != ""
 }

@@ -4,6 +4,8 @@ import (
 	"net/netip"
 	"slices"
 
+	corev1 "k8s.io/api/core/v1"
+
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
 	"github.com/fairlead/fairlead/pkg/model/reason"
@@ -22,6 +24,18 @@ type CalicoSettings struct {
 	Excluded []netip.Prefix
 }
 
+// CalicoOptOut names the label or the annotation that makes Calico's eBPF data plane ignore a Service, or returns "".
+func CalicoOptOut(svc *corev1.Service) string {
+	const otherProxy, excluded = "service.kubernetes.io/service-proxy-name", "projectcalico.org/natExcludeService"
+	if _, found := svc.Labels[otherProxy]; found {
+		return "the label " + otherProxy
+	}
+	if svc.Annotations[excluded] == "true" {
+		return "the annotation " + excluded
+	}
+	return ""
+}
+
 // calicoOpensNodePorts reports whether Calico would serve NodePorts at the address, if speakers bound it.
 func (b *builder) calicoOpensNodePorts() bool {
 	return b.cluster.CalicoUsesEBPF && !b.isExcludedFromCalico()
@@ -38,7 +52,11 @@ func (b *builder) whyCalicoCannotForward(frontends []v1alpha1.Frontend) string {
 	switch {
 	case !b.cluster.CalicoUsesEBPF:
 	case b.isExcludedFromCalico():
-		return "its setting bpfExcludeCIDRsFromNAT includes " + b.addr.String()
+		return "Calico's setting bpfExcludeCIDRsFromNAT includes " + b.addr.String()
+	case b.CalicoOptOut != "":
+		return "Calico ignores Services with " + b.CalicoOptOut
+	case slices.ContainsFunc(own, func(f v1alpha1.Frontend) bool { return f.Protocol == corev1.ProtocolSCTP }):
+		return "Calico does not support SCTP"
 	case hasRanges && b.HasLegacySourceRanges:
 		return onlyStrictSourceRanges
 	case slices.ContainsFunc(own, viprequest.IsClosed):
@@ -51,31 +69,44 @@ func (b *builder) whyCalicoCannotForward(frontends []v1alpha1.Frontend) string {
 func (b *builder) whyKeepIPVSBesideCalico(spec *v1alpha1.VIPSpec) string {
 	wasOnIPVS := slices.ContainsFunc(b.stored, func(f v1alpha1.Frontend) bool { return !f.IsDelegated() })
 	switch {
+	case b.cluster.kubeProxyUsesIPVS:
+		return leftoverKubeIPVS
 	case spec.Gateway != "":
 		return "the pool has spec.gateways"
 	case slices.ContainsFunc(spec.Frontends, func(f v1alpha1.Frontend) bool { return f.Egress != nil }):
 		return "the address is an egress IP"
 	case wasOnIPVS && !b.cluster.Calico.IsKnown:
 		// The address may be excluded already, and would then stop working.
-		return "the controller cannot read that object. Check that ClusterRole fairlead-controller is from this release"
+		return "the controller cannot read that object. " + checkClusterRole
 	}
-	return ""
+	return b.whyCalicoCannotForward(spec.Frontends)
 }
+
+const (
+	checkClusterRole = "Check that ClusterRole fairlead-controller is from this release"
+	// Speakers bind all VIPs on a node with that device.
+	leftoverKubeIPVS = "nodes have the device kube-ipvs0. If kube-proxy no longer runs, run ip link delete kube-ipvs0 on each node"
+)
 
 // warnAboutCalicoNodePorts is pass 6. It returns a warning if Calico serves NodePorts at the VIP because of the requester.
 // `obstacle` is what has prevented a fallback, or "".
 func (b *builder) warnAboutCalicoNodePorts(spec v1alpha1.VIPSpec, obstacle string) (warnings []string) {
 	spec.Frontends, _ = b.split(spec.Frontends)
-	if len(spec.Frontends) == 0 {
-		return nil
-	}
-	if !b.calicoOpensNodePorts() || !vipinfo.NeedsLocalAddress(&spec) {
+	if len(spec.Frontends) == 0 || !b.calicoOpensNodePorts() {
 		return nil
 	}
 
 	text := reason.CalicoOpensNodePorts.For(b.addr, netip.PrefixFrom(b.addr, b.addr.BitLen())).String()
-	if obstacle != "" {
-		text += ". Fairlead does not switch to forwarding mode ServiceProxy, which needs no such setting, because " + obstacle
+	switch {
+	case obstacle != "":
+		return []string{text + ". Fairlead does not switch to forwarding mode ServiceProxy, which needs no such setting, because " + obstacle}
+	case vipinfo.NeedsLocalAddress(&spec):
+		return []string{text}
+	case b.cluster.kubeProxyUsesIPVS:
+		return []string{"Calico's eBPF data plane serves all NodePorts at " + b.addr.String() + ", because " + leftoverKubeIPVS}
+	case !b.cluster.Calico.IsKnown:
+		return []string{"the controller cannot read FelixConfiguration default, so it cannot tell whether Calico forwards " +
+			b.addr.String() + ". " + checkClusterRole}
 	}
-	return []string{text}
+	return nil
 }

@@ -2,6 +2,7 @@ package vipspec
 
 import (
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 
@@ -51,6 +52,22 @@ func TestBesideCalicoEBPFAVIPIsUnboundOrExcludedOrReported(t *testing.T) {
 		"a chosen mode":      {func(s *calicoSite) { s.pool.Spec.Forwarding = v1alpha1.ForwardMasquerade }, false, setting},
 		"a port range":       {func(s *calicoSite) { s.frontend.EndPort = 90 }, false, setting},
 		"a gateway":          {func(s *calicoSite) { s.pool.Spec.Gateways = []v1alpha1.GatewayAddress{"192.0.2.254"} }, false, "spec.gateways"},
+		"SCTP":               {func(s *calicoSite) { s.frontend.Protocol = corev1.ProtocolSCTP }, false, "does not support SCTP"},
+		"another service proxy": {func(s *calicoSite) {
+			s.contribution.CalicoOptOut = CalicoOptOut(&corev1.Service{Labels: map[string]string{"service.kubernetes.io/service-proxy-name": "x"}})
+		}, false, "service-proxy-name"},
+		"an excluded Service": {func(s *calicoSite) {
+			s.contribution.CalicoOptOut = CalicoOptOut(&corev1.Service{Annotations: map[string]string{"projectcalico.org/natExcludeService": "true"}})
+		}, false, "natExcludeService"},
+		"a leftover of kube-proxy": {func(s *calicoSite) { s.cluster.kubeProxyUsesIPVS = true }, false, "ip link delete kube-ipvs0"},
+		"ServiceProxy and a leftover of kube-proxy": {func(s *calicoSite) {
+			s.pool.Spec.Forwarding, s.cluster.kubeProxyUsesIPVS = v1alpha1.ForwardServiceProxy, true
+		}, true, "ip link delete kube-ipvs0"},
+		"an upgrade with a shared address": {func(s *calicoSite) {
+			other := frontendOf("other", 81)
+			other.Forwarding, other.SourceRanges = v1alpha1.ForwardTransparent, []string{"10.0.0.0/8"}
+			s.vip.Spec.Frontends = []v1alpha1.Frontend{s.frontend, other}
+		}, true, ""},
 		"a port range after the remedy": {func(s *calicoSite) {
 			s.frontend.EndPort = 90
 			s.exclude()
@@ -67,7 +84,7 @@ func TestBesideCalicoEBPFAVIPIsUnboundOrExcludedOrReported(t *testing.T) {
 			s.pool.Spec.Forwarding = v1alpha1.ForwardServiceProxy
 			s.frontend.SourceRanges, s.contribution.HasLegacySourceRanges = []string{"10.0.0.0/8"}, true
 		}, false, "Calico cannot forward the Service"},
-		"a new Service while the settings are unknown": {func(s *calicoSite) { s.cluster.Calico.IsKnown = false }, true, ""},
+		"a new Service while the settings are unknown": {func(s *calicoSite) { s.cluster.Calico.IsKnown = false }, true, "ClusterRole fairlead-controller"},
 		"an upgrade while the settings are unknown": {func(s *calicoSite) {
 			s.vip.Spec.Frontends, s.cluster.Calico.IsKnown = []v1alpha1.Frontend{s.frontend}, false
 		}, false, "ClusterRole fairlead-controller"},
@@ -79,6 +96,7 @@ func TestBesideCalicoEBPFAVIPIsUnboundOrExcludedOrReported(t *testing.T) {
 		for range 2 { // the second call starts from the result of the first
 			spec, warnings := Desired(s.contribution, &s.vip, &s.pool, s.cluster)
 			s.vip.Spec = spec
+			spec.Frontends = slices.DeleteFunc(slices.Clone(spec.Frontends), func(f v1alpha1.Frontend) bool { return !s.contribution.Owns(f) })
 			text := strings.Join(warnings, "\n")
 			if vipinfo.NeedsLocalAddress(&spec) == test.isUnbound || (text == "") != (test.warning == "") || !strings.Contains(text, test.warning) {
 				t.Errorf("%s: frontends %+v with the warnings %q, want unbound %t and %q", name, spec.Frontends, text, test.isUnbound, test.warning)

@@ -29,6 +29,8 @@ type Contribution struct {
 	ReservedForNamespace string
 	// HasLegacySourceRanges is the result of viprequest.HasLegacySourceRanges.
 	HasLegacySourceRanges bool
+	// CalicoOptOut is the result of the function with this name.
+	CalicoOptOut string
 }
 
 // Owns reports whether the requester added a frontend.

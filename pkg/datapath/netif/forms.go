@@ -77,11 +77,13 @@ func (k *Kernel) SetForms(forms model.AddressForms) (changed int, err error) {
 	}
 
 	// The devices outlast the call that ends their use, because the VIPs on them do not have their new form yet.
-	isInUse := len(forms.Unbound) > 0 || before != nil && len(before.Unbound) > 0
-	if !isInUse {
-		return k.RemoveUnbound()
+	switch {
+	case len(forms.Unbound) > 0, before != nil && len(before.Unbound) > 0:
+		return k.prepareUnbound(forms.Unbound)
+	case before == nil:
+		return 0, nil // an earlier process may have left such VIPs
 	}
-	return k.prepareUnbound(forms.Unbound)
+	return k.RemoveUnbound()
 }
 
 // IsUnbound reports whether SetForms has chosen that a VIP is no local address.
