@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"sigs.k8s.io/yaml"
+
 	"github.com/fairlead/fairlead/pkg/config/lbyaml"
 )
 
@@ -245,5 +247,36 @@ func TestTheAdviceForADefaultRouteIsANotifyCommand(t *testing.T) {
 		if !strings.Contains(advice, `"ip route replace ROUTE" for the state MASTER`) || strings.Contains(advice, "gateway") {
 			t.Errorf("the advice for %s is %q", route, advice)
 		}
+	}
+}
+
+func TestAnAddressThatCannotBeHeldNeverGetsTheSettingsOfItsGroup(t *testing.T) {
+	instance := func(name, first, second string) string {
+		return fmt.Sprintf("vrrp_instance %s {\nvirtual_ipaddress {\n%s\n%s\n}\ntrack_script { web }\nnotify /bin/tell\n}\n", name, first, second)
+	}
+	for first, second := range map[string]string{
+		"fe80::80/64": "2001:db8::80", "169.254.0.80": "192.0.2.80", "127.0.0.80": "192.0.2.80", "::ffff:192.0.2.81": "2001:db8::80",
+		twoHosts[0].String(): "192.0.2.80", "192.0.2.81 dev lo": "192.0.2.80",
+	} {
+		got := convert(t, definedScript+instance("a", first, second))
+		var file struct {
+			VIPs []struct {
+				Address, MovesWith string
+				HostChecks, Notify []any
+			}
+		}
+		if err := yaml.Unmarshal(got.YAML, &file); err != nil {
+			t.Fatal(err)
+		}
+		vip := file.VIPs[0]
+		hasSettings := len(vip.HostChecks) > 0 && len(vip.Notify) > 0 && vip.MovesWith == ""
+		if vip.Address != second || !hasSettings || len(got.Problems) == 0 {
+			t.Errorf("%s: got\n%s", first, got.YAML)
+		}
+	}
+
+	got := convert(t, definedScript+instance("a", "fe80::1", "2001:db8:a::1")+instance("b", "fe80::1", "2001:db8:b::1"))
+	if !strings.Contains(string(got.YAML), "2001:db8:b::1") {
+		t.Errorf("two instances with the same link-local address give\n%s", got.YAML)
 	}
 }

@@ -43,7 +43,7 @@ func (c *converter) mergeGroups(configs []*config, hosts []string) (vips []*lbVI
 			break
 		}
 		c.checkHighestPriority(members)
-		set := c.mergeAddresses(members)
+		set := c.mergeAddresses(members, hosts)
 		c.setElection(set[0], append(members, c.assumeMembers(members, withoutFile)...))
 		vips = append(vips, set...)
 	}
@@ -89,7 +89,7 @@ func (c *converter) checkHighestPriority(members []member) {
 
 // mergeAddresses returns a VIP for each address that the hosts' files list for one group. The addresses of a group move
 // together, so every VIP after the first has movesWith set to the first VIP's address.
-func (c *converter) mergeAddresses(members []member) (vips []*lbVIP) {
+func (c *converter) mergeAddresses(members []member, hosts []string) (vips []*lbVIP) {
 	byAddr := map[netip.Addr]*lbVIP{}
 	for _, m := range members {
 		for _, a := range m.addresses {
@@ -113,6 +113,14 @@ func (c *converter) mergeAddresses(members []member) (vips []*lbVIP) {
 				vip.Interfaces = appendNew(vip.Interfaces, a.device)
 			}
 		}
+	}
+
+	// The first VIP gets the settings of the group, so it must not be one that the user has to delete.
+	mustGo := func(vip *lbVIP) bool {
+		return slices.Contains(vip.Interfaces, "lo") || slices.Contains(hosts, vip.source.Addr().String())
+	}
+	if i := slices.IndexFunc(vips, func(vip *lbVIP) bool { return !mustGo(vip) }); i > 0 {
+		vips[0], vips[i] = vips[i], vips[0]
 	}
 	for i, vip := range vips {
 		if i > 0 {
