@@ -25,6 +25,9 @@ contents:
   - {src: "${FILES}/completion.fish", dst: /usr/share/fish/vendor_completions.d/fairlead-lb.fish, expand: true}
   - {src: "${FILES}/completion.zsh", dst: /usr/share/zsh/vendor-completions/_fairlead-lb, expand: true, packager: deb}
   - {src: "${FILES}/completion.zsh", dst: /usr/share/zsh/site-functions/_fairlead-lb, expand: true, packager: rpm}
+  # An error message names the example, so it is not below /usr/share/doc, which minimal systems leave out.
+  - {dst: /usr/share/fairlead-lb, type: dir}
+  - {src: packaging/lb.example.yaml, dst: /usr/share/fairlead-lb/lb.example.yaml, file_info: {mode: 0644}}
   - {dst: /usr/share/doc/fairlead-lb, type: dir}
   - {src: "${STAGE}/LICENSE", dst: /usr/share/doc/fairlead-lb/copyright, expand: true}
   - {src: "${STAGE}/licenses", dst: /usr/share/doc/fairlead-lb/licenses, type: tree, expand: true}

@@ -15,12 +15,14 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/config/keepalived"
 	"github.com/fairlead/fairlead/pkg/config/lbyaml"
-	"github.com/fairlead/fairlead/pkg/version"
 )
 
 // DefaultFiles are the paths at which fairlead-lb looks for its configuration file by default. The second path is for
 // users who migrate from the "soft data-centre load balancer", whose configuration file alive.yaml is mounted there.
 var DefaultFiles = []string{"/etc/fairlead/lb.yaml", "/live/cfg/alive.yaml"}
+
+// ExampleFile is where the packages install an example of lb.yaml (packaging/nfpm.yaml).
+const ExampleFile = "/usr/share/fairlead-lb/lb.example.yaml"
 
 // Content is a parsed configuration file.
 type Content struct {
@@ -42,8 +44,8 @@ func Find(paths []string) (string, error) {
 			return path, nil
 		}
 	}
-	return "", fmt.Errorf(version.LinkDocs("no configuration file found at %s. Create one (see docs/tasks/standalone.md), or specify its ")+
-		"path with --config", strings.Join(paths, " or "))
+	return "", fmt.Errorf("no configuration file found at %s. Create one, or specify its path with --config. "+
+		"The deb and the rpm install a commented example as %s", strings.Join(paths, " or "), ExampleFile)
 }
 
 // Read reads an lb.yaml or an alive.yaml. If the file is invalid, the error lists all of its problems.

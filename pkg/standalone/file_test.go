@@ -105,3 +105,24 @@ func TestAChangeOrASignalMakesTheProgramReadTheFileAgain(t *testing.T) {
 	write(t, running.Path, strings.Replace(alive, "2.118", "2.119", 1))
 	expect("192.0.2.119")
 }
+
+func TestTheFirstErrorNamesAValidExampleThatThePackagesInstall(t *testing.T) {
+	if _, err := Find([]string{filepath.Join(t.TempDir(), "lb.yaml")}); err == nil || !strings.Contains(err.Error(), ExampleFile) {
+		t.Errorf("without a file, the error is %v", err)
+	}
+	contents, err := os.ReadFile("../../packaging/nfpm.yaml")
+	if err != nil || !strings.Contains(string(contents), "{src: packaging/lb.example.yaml, dst: "+ExampleFile) {
+		t.Errorf("the packages do not install %s; error %v", ExampleFile, err)
+	}
+
+	example, err := os.ReadFile("../../packaging/lb.example.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	withOptions := strings.NewReplacer("# interfaces:", "interfaces:", "# hosts:", "hosts:").Replace(string(example))
+	for _, text := range []string{string(example), withOptions} {
+		if notes := read(t, text).Notes; len(notes) > 0 {
+			t.Errorf("the example has the notes %q", notes)
+		}
+	}
+}
