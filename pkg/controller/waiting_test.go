@@ -147,7 +147,8 @@ func TestAWaitingServiceFollowsChangesOfOtherAddresses(t *testing.T) {
 			w.wantIngress("first", "192.0.2.0")
 			w.create(service("older", "IPv4", port(82), requestsAddress("192.0.2.0")))
 			w.create(service("waits", "IPv4", requestsAddress("192.0.2.0")))
-			w.wantCondition("waits", "Services with different ports can share")
+			w.wantCondition("waits", "The ports differ, so the Services can share the address if you set the annotation "+
+				"fairlead.dev/share-key to the same value on all of them. Otherwise request another address")
 			w.edit("first", port(80))
 		},
 		"the previous address is left to a reservation": func(w *world) {
