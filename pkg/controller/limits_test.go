@@ -9,6 +9,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
@@ -153,9 +154,14 @@ func TestServicesKeepAddressesAfterTheirPoolIsDeleted(t *testing.T) {
 		w.create(service("web", "IPv4"))
 		w.wantIngress("web", "192.0.2.0")
 		w.waitUntilIdle()
+		time.Sleep(time.Minute)
+		deletedAt := time.Now().Truncate(time.Second)
 		w.deletePool("a")
 		w.wantPoolGone("a")
 		w.wantCondition("web", "True NotAsWished", "192.0.2.0 is no longer in any VIPPool", "keeps 192.0.2.0")
+		if since := meta.FindStatusCondition(w.get("web").Status.Conditions, ServiceAllocated).LastTransitionTime; since.Time.Before(deletedAt) {
+			t.Errorf("the problem is dated %v, before its cause at %v", since, deletedAt)
+		}
 		w.wantVIPCondition("192.0.2.0", v1alpha1.VIPCovered, "False NotInPool")
 		w.create(service("next", "IPv4"))
 		w.wantCondition("next", "False AllocationFailed")
