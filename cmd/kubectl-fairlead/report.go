@@ -13,10 +13,10 @@ import (
 	"github.com/fairlead/fairlead/pkg/diagnose/collect"
 )
 
-const reportLong = `Collect diagnostics for a bug report into one archive. It contains Fairlead's
-objects, Nodes, Services and their EndpointSlices, events, and the controller
-and speaker logs. For each node it also contains the VIP table and the output of
-fairlead-speaker check.
+const reportLong = `Collect diagnostics for a bug report into one archive. It contains the output of
+status and why, Fairlead's objects, Nodes, Services with their EndpointSlices
+and NetworkPolicies, events, and the controller and speaker logs. For each node
+it also contains the VIP table and the output of fairlead-speaker check.
 
 The command does not read Secrets. It redacts the values of environment
 variables and of other programs' annotations, health check payloads, URL query

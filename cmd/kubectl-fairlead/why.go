@@ -2,15 +2,12 @@ package main
 
 import (
 	"context"
-	"fmt"
-	"io"
 	"slices"
 
 	"github.com/spf13/cobra"
 
 	"github.com/fairlead/fairlead/pkg/diagnose/collect"
 	"github.com/fairlead/fairlead/pkg/diagnose/explain"
-	"github.com/fairlead/fairlead/pkg/model/printable"
 )
 
 const whyLong = `Show whether a VIP is announced, which node holds it, when and why it moved
@@ -64,8 +61,7 @@ func whyCommand(conn *connection) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			writeText := func(w io.Writer) error { return writeAnswers(w, answers) }
-			err = printResult(cmd.OutOrStdout(), output, answers, writeText)
+			err = printResult(cmd.OutOrStdout(), output, answers, answers.Write)
 			if err == nil && (len(answers.Pending) > 0 || slices.ContainsFunc(answers.VIPs, isUnhealthy)) {
 				return &exitError{status: statusUnhealthy}
 			}
@@ -87,25 +83,3 @@ func explainArgs(ctx context.Context, reader *collect.Reader, args []string) (ex
 }
 
 func isUnhealthy(answer explain.Answer) bool { return !answer.Healthy }
-
-// writeAnswers prints the pending Services and then the explanation of each VIP, separated by empty lines. Unhealthy
-// VIPs come before healthy ones, so that a user whose Service has two addresses does not see the healthy one first and
-// overlook the other.
-func writeAnswers(w io.Writer, answers explain.Answers) error {
-	for _, pending := range answers.Pending {
-		if _, err := fmt.Fprintln(w, printable.Line(pending.Summary)); err != nil {
-			return err
-		}
-	}
-	unhealthy := slices.DeleteFunc(slices.Clone(answers.VIPs), func(answer explain.Answer) bool { return answer.Healthy })
-	healthy := slices.DeleteFunc(slices.Clone(answers.VIPs), isUnhealthy)
-	for i, answer := range slices.Concat(unhealthy, healthy) {
-		if i > 0 || len(answers.Pending) > 0 {
-			fmt.Fprintln(w)
-		}
-		if err := answer.Write(w); err != nil {
-			return err
-		}
-	}
-	return nil
-}

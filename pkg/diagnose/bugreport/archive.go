@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -80,6 +81,13 @@ func (a *Archive) AddText(name, text string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.add(name, a.secrets.redact(text, ""))
+}
+
+// AddSummary adds a file that may quote the objects of any namespace, and so redacts the secret values of them all.
+func (a *Archive) AddSummary(name, text string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.add(name, a.secrets.redact(text, slices.Collect(maps.Keys(a.secrets.values))...))
 }
 
 // AddUnread records that something could not be read.

@@ -179,3 +179,14 @@ func TestABadObjectSpoilsOnlyItself(t *testing.T) {
 		}
 	}
 }
+
+func TestASummaryHasNoSecretOfAnyNamespace(t *testing.T) {
+	service := corev1.Service{Namespace: "shop", Name: "web", Annotations: map[string]string{"example.com/db-password": "hunter20"}}
+	files := written(t, func(a *Archive) {
+		a.AddList("services", &corev1.ServiceList{Items: []corev1.Service{service}})
+		a.AddSummary("status.txt", "shop/web: hunter20 is invalid")
+	})
+	if text := files[directory+"/status.txt"]; text != "shop/web: "+removed+" is invalid" {
+		t.Errorf("the summary is %q", text)
+	}
+}

@@ -70,10 +70,10 @@ func (s *secrets) remember(namespace string, values []string) {
 	}
 }
 
-// redact removes secrets from a text that belongs to the given namespace, or to no namespace if that is "".
-func (s *secrets) redact(text, namespace string) string {
+// redact removes secrets from a text that belongs to the given namespaces. "" stands for no namespace.
+func (s *secrets) redact(text string, namespaces ...string) string {
 	var values []string
-	for _, scope := range slices.Compact([]string{"", namespace}) {
+	for _, scope := range slices.Compact(append([]string{""}, namespaces...)) {
 		for value := range s.values[scope] {
 			if strings.Contains(text, value) {
 				values = append(values, value)

@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"slices"
 
+	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
@@ -37,6 +38,12 @@ func (s Service) ingressPolicies() policies {
 	}
 	found.admitNobody = len(found.names) > 0 && rules == 0 && !found.unsure
 	return found
+}
+
+// MaySelect reports whether a NetworkPolicy may apply to the pods of a Service.
+func MaySelect(policy *networkingv1.NetworkPolicy, service *corev1.Service) bool {
+	may, _ := Service{Object: service}.isSelected(&policy.Spec.PodSelector)
+	return may && policy.Namespace == service.Namespace
 }
 
 // isSelected reports whether a label selector may match the Service's pods, and whether it certainly does. If the user

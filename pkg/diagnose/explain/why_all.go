@@ -2,10 +2,13 @@ package explain
 
 import (
 	"fmt"
+	"io"
+	"slices"
 
 	"k8s.io/apimachinery/pkg/api/meta"
 
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/model/printable"
 )
 
 // Answers is the output of kubectl fairlead why.
@@ -43,4 +46,26 @@ func PendingServices(facts Facts, in Installation) (pending []PendingService) {
 		}
 	}
 	return pending
+}
+
+// Write prints the pending Services and then the explanation of each VIP, separated by empty lines. Unhealthy
+// VIPs come before healthy ones, so that a user whose Service has two addresses does not see the healthy one first and
+// overlook the other.
+func (a Answers) Write(w io.Writer) error {
+	for _, pending := range a.Pending {
+		if _, err := fmt.Fprintln(w, printable.Line(pending.Summary)); err != nil {
+			return err
+		}
+	}
+	unhealthy := slices.DeleteFunc(slices.Clone(a.VIPs), func(answer Answer) bool { return answer.Healthy })
+	healthy := slices.DeleteFunc(slices.Clone(a.VIPs), func(answer Answer) bool { return !answer.Healthy })
+	for i, answer := range slices.Concat(unhealthy, healthy) {
+		if i > 0 || len(a.Pending) > 0 {
+			fmt.Fprintln(w)
+		}
+		if err := answer.Write(w); err != nil {
+			return err
+		}
+	}
+	return nil
 }
