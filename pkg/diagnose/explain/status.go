@@ -80,6 +80,7 @@ const (
 
 // NewStatus judges an installation.
 func NewStatus(facts Facts, in Installation) Status {
+	facts.DaemonSets = in.DaemonSets
 	c := newCluster(facts)
 	s := Status{Unread: facts.Unread}
 	leases := facts.Heartbeats != nil
