@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/netip"
 	"slices"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -57,6 +58,7 @@ func (b *balancer) build(config Config, registry *prometheus.Registry, logger kl
 		NoOutlierDetection:  func() bool { return b.file.Load().NoOutlierDetection },
 		IsFairleadLB:        true,
 		KeepVIPs:            func(context.Context, bool) bool { return b.keepsVIPs() },
+		OnReconciled:        func(state speaker.HostState) time.Duration { return b.host.UpdateObstacles(state) },
 		Metrics:             speaker.NewMetrics(registry),
 	})
 	b.host = &standalone.Host{
@@ -65,6 +67,7 @@ func (b *balancer) build(config Config, registry *prometheus.Registry, logger kl
 		Prober: b.layers.Prober(b.name, b.speaker, announcer, relays),
 		File:   b.file.Load, FileError: b.reloader.Err, Addresses: b.listedAddresses,
 		Checks: track.NewChecks(b.elector.SetReports), OpenConnections: b.layers.OpenConnections,
+		IPv6: config.ipv6State, CheckFirewall: b.layers.CheckDSRFirewall,
 	}
 	b.host.Notifier = &track.Notifier{
 		State: b.host.State, AwaitsRoutes: b.host.AwaitsRoutes, Priority: b.host.Checks.Priority, SetPromoted: b.elector.SetPromoted,
@@ -81,6 +84,10 @@ func (b *balancer) addMetrics(registry *prometheus.Registry) {
 		Name: "fairlead_lb_vips_without_holder",
 		Help: "Number of VIPs that are not announced, because no host holds them or because this host does not advertise them to any BGP router.",
 	}, func() float64 { return float64(len(withoutHolder(b.host.Status()))) }))
+	registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "fairlead_lb_vips_with_ineligible_host",
+		Help: "Number of VIPs that list a running host that could not hold them, for example because it does not have their interface.",
+	}, func() float64 { return float64(len(withIneligibleHost(b.host.Status()))) }))
 	registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "fairlead_lb_file_valid",
 		Help: "Whether the configuration file is valid (1), or the last reload failed (0).",

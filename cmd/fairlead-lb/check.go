@@ -1,19 +1,23 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 
 	"github.com/spf13/cobra"
 
 	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
 	"github.com/fairlead/fairlead/pkg/speaker/setup"
+	"github.com/fairlead/fairlead/pkg/standalone"
 )
 
 const checkLong = `Check the configuration file, and print a table of this host's requirements. The
 command changes nothing. It exits with status 1 if the file has an error, or if
-you must fix a requirement.
+you must fix a requirement. That includes each VIP that lists this host, but
+that the host could not hold.
 
 If you pass a FILE that does not list this host, for example on your
 workstation, only the file is checked. On a listed host, the programs, users and
@@ -66,6 +70,7 @@ func checkCommand(config *Config) *cobra.Command {
 				ClientPackets: content.Packets(false),
 			})
 			findings = append(findings, this, content.CheckFreeAddresses())
+			findings = append(findings, content.CheckVIPs(config.ipv6State, runningStatus(cmd.Context(), config.Node.StateDir, content.Path))...)
 			findings = slices.Concat(findings, content.CheckCertificates(cmd.Context()), content.CheckOtherPrograms(cmd.Context()),
 				content.CheckRouters(), failingScripts)
 			return setup.Report(w, findings)
@@ -73,4 +78,18 @@ func checkCommand(config *Config) *cobra.Command {
 	}
 	command.Flags().BoolVar(&fileOnly, "file-only", false, "check only the configuration file, and skip this host's requirements")
 	return command
+}
+
+// runningStatus returns the status of the fairlead-lb on this host if it is running with a file, or else the zero value.
+func runningStatus(ctx context.Context, stateDir, path string) standalone.Status {
+	status, err := standalone.AskStatus(ctx, stateDir)
+	if err != nil {
+		return standalone.Status{}
+	}
+	used, errUsed := os.Stat(status.File)
+	checked, errChecked := os.Stat(path)
+	if errUsed != nil || errChecked != nil || !os.SameFile(used, checked) {
+		return standalone.Status{}
+	}
+	return status
 }

@@ -16,7 +16,7 @@ func (b *balancer) statusWithConflicts() standalone.Status {
 	if err != nil {
 		b.logger.Error(err, "Cannot read the VIPs of the Kubernetes speaker on this host")
 	}
-	return b.host.StatusWithTraffic(b.layers.ClosedPorts(b.file.Load().Packets(false))...).WithConflicts(clusterVIPs)
+	return b.host.StatusWithTraffic(context.Background(), b.layers.ClosedPorts(b.file.Load().Packets(false))...).WithConflicts(clusterVIPs)
 }
 
 // checkNoConflicts returns an error for each VIP whose address is also used in this host's Kubernetes cluster.

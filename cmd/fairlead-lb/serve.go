@@ -17,6 +17,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
 	"github.com/fairlead/fairlead/pkg/election/leaseless"
 	"github.com/fairlead/fairlead/pkg/kube"
 	"github.com/fairlead/fairlead/pkg/model/tick"
@@ -52,6 +53,10 @@ func (c *Config) host() *setup.Node {
 	host := c.Node
 	host.Table = setup.StandaloneTable
 	return &host
+}
+
+func (c *Config) ipv6State(device string) sysctl.IPv6State {
+	return sysctl.ReadIPv6State(c.Node.ProcSysNet, device)
 }
 
 // read finds and reads the configuration file, and checks its permissions.

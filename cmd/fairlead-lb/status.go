@@ -22,12 +22,14 @@ host's traffic counters for each port. The output also lists the host checks,
 and each backend with its health, its weight and its open connections through
 this host.
 
-The exit status is 1 if a VIP has no holder, or if this host does not announce a
-BGP VIP to any router. It is also 1 if the configuration file was rejected at
-the last reload, if the holder of a VIP fails a host check, if all backends of a
-port fail their health checks, if a configured command cannot run, or if
-connections reach this host but get no reply. Any other problem on this host
-also results in status 1, unless its line starts with "note".`
+The exit status is 1 if a VIP has no holder or several, if a running host could
+not hold a VIP that lists it, or if this host does not announce a BGP VIP to any
+router. It is also 1 if the configuration file was rejected at the last reload,
+if the holder of a VIP fails a host check, if all backends of a port fail their
+health checks, if a configured command cannot run, or if connections reach this
+host but get no reply. Any other problem on this host also results in status 1,
+unless its line starts with "note". That includes the problems that
+fairlead-lb check finds. A host that is down does not change the exit status.`
 
 const statusExample = `  fairlead-lb status
   fairlead-lb status -o json`
@@ -56,7 +58,8 @@ func statusCommand(config *Config) *cobra.Command {
 				err = encoder.Encode(status)
 			}
 			err = cmp.Or(err, checkAllAnnounced(status), checkAllHealthy(status), checkAllAnswered(status))
-			return errors.Join(err, checkNoConflicts(status), checkNoFault(status), checkNamesDiffer(status), checkFileAccepted(status))
+			return errors.Join(err, checkAllEligible(status), checkNoConflicts(status), checkNoFault(status),
+				checkNamesDiffer(status), checkFileAccepted(status))
 		},
 	}
 	command.Flags().StringVarP(&output, "output", "o", "table", "output format (table or json)")

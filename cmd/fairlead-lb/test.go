@@ -16,7 +16,8 @@ connections from this host. It then checks who answers ARP or NDP (or which
 routers were sent the route), this host's firewall and forwarding tables if it
 holds the VIP, and each backend. HTTP ports are tested with complete requests,
 and UDP ports with datagrams. If a step fails, the test is repeated with kernel
-packet tracing.
+packet tracing. The step "hosts" shows the problems that fairlead-lb check
+finds, and each host that could not hold the VIP.
 
 For a floating address, which has all ports open and no frontends, the command
 tests the port that you name. Otherwise it tests the ports of the VIP's host

@@ -68,3 +68,31 @@ func allHostsFail(vip standalone.VIPStatus) bool {
 	isFit := func(host standalone.HostChecksStatus) bool { return host.Reason == "" }
 	return vip.Holder != "" && vip.Failing != "" && len(vip.HostChecks) > 1 && !slices.ContainsFunc(vip.HostChecks, isFit)
 }
+
+// TestAllHostsReportAStandbyThatCouldNotTakeOver gives only the standby a wrong interface name, and then corrects it.
+func TestAllHostsReportAStandbyThatCouldNotTakeOver(t *testing.T) {
+	s, _ := connect(t)
+	const (
+		file    = "{hosts: [10.87.0.1, 10.87.0.2], vips: [{address: 10.87.120.58, interfaces: [%s]}]}"
+		status  = "fairlead-lb status 2>&1; echo status $?"
+		check   = "fairlead-lb check /run/lb.yaml; echo status $?"
+		metrics = "curl -sS -m 30 http://127.0.0.1:7474/metrics"
+		metric  = "\nfairlead_lb_vips_with_ineligible_host "
+	)
+	hosts := []string{"n1", "n2"}
+	s.StartBalancerForTest(t, "n1", "/run/lb.yaml", fmt.Sprintf(file, "eth0"))
+	s.StartBalancerForTest(t, "n2", "/run/lb.yaml", fmt.Sprintf(file, "absent0"))
+	for _, host := range hosts {
+		waitForReportedHolder(t, s, host, netip.MustParseAddr("10.87.120.58"), "n1")
+		waitForOutput(t, s, host, status, "host n2 cannot hold the VIP, because interface absent0")
+		waitForOutput(t, s, host, status, "status 1")
+		waitForOutput(t, s, host, metrics, metric+"1")
+	}
+	waitForOutput(t, s, "n2", check, "add eth0 to the VIP's field")
+
+	writeFileOnHost(t, s, "n2", "/run/lb.yaml", "644", fmt.Sprintf(file, "absent0, eth0"))
+	for _, host := range hosts {
+		waitForOutput(t, s, host, status, "status 0")
+		waitForOutput(t, s, host, metrics, metric+"0")
+	}
+}

@@ -40,7 +40,7 @@ func (c *Content) findRouters(own []netip.Addr, route routeLookup) (findings []s
 			findings = append(findings, sysctl.Finding{
 				What: "host " + peer.Addresses[0].String(), State: sysctl.NeedsYou, Why: "hosts must be on the same LAN, because they " +
 					"ignore election messages that crossed a router",
-				Detail: fmt.Sprintf("that host is behind router %s, so both hosts can become MASTER at the same time", router),
+				Detail: fmt.Sprintf("that host is behind router %s, so both hosts can hold a VIP at the same time", router),
 				Remedy: "in the field \"hosts\", use addresses that are on the same LAN or VLAN. " +
 					"If the hosts do not share one, announce the VIPs over BGP, or keep using keepalived",
 			})

@@ -5,10 +5,12 @@ import (
 	"context"
 	"errors"
 	"net/netip"
+	"slices"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/datapath/netif"
 	"github.com/fairlead/fairlead/pkg/diagnose/connectivity"
+	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
@@ -16,13 +18,14 @@ import (
 func (h *Host) Test(ctx context.Context, address string, connect bool, request connectivity.Request) (connectivity.Result, error) {
 	address, port := connectivity.CutPort(address)
 	file := h.File()
-	vips := file.VIPs
+	vips, checked := file.VIPs, file
 	if address != "" {
 		vip, err := findVIP(file, address)
 		if err != nil {
 			return connectivity.Result{}, err
 		}
 		vips = []*v1alpha1.VIP{vip}
+		checked = file.limitedTo(vip)
 	}
 	test := connectivity.Test{
 		Facts:    connectivity.Facts{Subject: address, Request: request, Wording: reason.OnHosts, OnBalancer: true},
@@ -33,12 +36,15 @@ func (h *Host) Test(ctx context.Context, address string, connect bool, request c
 	}
 
 	elsewhere := map[string]error{}
-	listeners, _ := netif.Listeners() // without them, the result says that no port was tested
+	listeners, ofPeers := readListeners(), h.Elector.PeerObstacles()
 	for _, vip := range vips {
-		way := h.wayTo(vip)
-		way.Listeners = listeners
+		ineligible := h.ineligibleHosts(file, vip, ofPeers)
+		way := h.wayTo(file, vip, ineligible)
+		way.Listeners, way.ConflictRemedy = listeners, h.conflictRemedy()
+		way.HostProblems = slices.Concat(h.problemsOfHolder(file, vip, func() connectivity.Listeners { return listeners }),
+			model.Map(ineligible, IneligibleHost.finding))
 		way.Frontends, _ = test.Question.Frontends(vip)
-		if err := port.Apply(way); err != nil {
+		if err := port.Apply(way, nil); err != nil {
 			return connectivity.Result{}, err
 		}
 		test.Targets = append(test.Targets, way)
@@ -46,6 +52,8 @@ func (h *Host) Test(ctx context.Context, address string, connect bool, request c
 			elsewhere[way.Holder] = errors.New("that host holds the VIP. Run fairlead-lb test on it")
 		}
 	}
+	first := test.Targets[0] // a file has at least one VIP
+	first.HostProblems = append(h.failedChecks(ctx, checked), first.HostProblems...)
 	connectivity.GuessPorts(test.Targets, file.checkedPorts)
 
 	test.Ask = func(ctx context.Context, _ []string, question connectivity.Question) connectivity.Replies {
@@ -54,9 +62,15 @@ func (h *Host) Test(ctx context.Context, address string, connect bool, request c
 	}
 	result := test.Run(ctx)
 	if !result.Healthy {
-		return result, findMoved(test.Targets, h.wayTo)
+		return result, findMoved(test.Targets, func(vip *v1alpha1.VIP) *connectivity.Target { return h.wayTo(file, vip, nil) })
 	}
 	return result, nil
+}
+
+// readListeners returns the listening sockets of this host. After an error it returns none, so that no port is tested.
+func readListeners() connectivity.Listeners {
+	listeners, _ := netif.Listeners()
+	return listeners
 }
 
 // checkedPorts returns the ports of this host to which the host checks of a VIP connect.
@@ -85,7 +99,7 @@ func findMoved(tested []*connectivity.Target, current func(*v1alpha1.VIP) *conne
 }
 
 // wayTo returns the test target for a VIP: which host announces it and any known problem, as far as this host knows.
-func (h *Host) wayTo(vip *v1alpha1.VIP) *connectivity.Target {
+func (h *Host) wayTo(file *Content, vip *v1alpha1.VIP, ineligible []IneligibleHost) *connectivity.Target {
 	way := &connectivity.Target{VIP: vip}
 	verdict, refused := h.Speaker.Verdict(vip.Name)
 	if routers, _ := h.Speaker.Route(vip); vip.Spec.ByBGP() && len(routers) > 0 && !refused {
@@ -95,15 +109,15 @@ func (h *Host) wayTo(vip *v1alpha1.VIP) *connectivity.Target {
 		way.Holder, _ = h.Elector.Holder(vip.Name)
 	}
 	switch {
-	case refused, vip.Spec.OnLAN() && way.Holder == "" && verdict.Found():
+	case refused:
 		way.Verdict = verdict
 	case vip.Spec.OnLAN() && way.Holder == "":
-		way.Verdict = reason.NoHolder.As(h.Elector.Why(vip.Name))
+		way.Verdict = h.whyNoHolder(file, vip, ineligible)
 	case vip.Spec.ByBGP() && len(way.Announcers) == 0:
 		text, _ := h.describeRoutes(vip)
 		way.Verdict = reason.NoRoute.As(text)
 	default:
-		way.Verdict = cmp.Or(judgeHolder(way.Holder, h.Elector.Reports(vip.Name), h.File().Failovers[vip.Name].Checks), h.Speaker.Unanswered(vip.Name))
+		way.Verdict = cmp.Or(judgeHolder(way.Holder, h.Elector.Reports(vip.Name), file.Failovers[vip.Name].Checks), h.Speaker.Unanswered(vip.Name))
 	}
 	return way
 }

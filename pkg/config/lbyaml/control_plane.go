@@ -36,7 +36,7 @@ func (p *Problems) parseControlPlane(entries []string) (vips []fileVIP) {
 			n = len(vips)
 			index[addr] = n
 			vips = append(vips,
-				fileVIP{Name: "control-plane", path: path, addressPath: path, addr: addr})
+				fileVIP{Name: controlPlaneName, path: path, addressPath: path, addr: addr})
 		}
 		vips[n].Frontends = append(vips[n].Frontends, apiServerFrontend(port))
 		vips[n].entries = append(vips[n].entries, path)
@@ -58,4 +58,12 @@ func apiServerFrontend(port int32) v1alpha1.Frontend {
 			RemoveAfterSeconds: &removeAfter,
 		},
 	}
+}
+
+// controlPlaneName is the name of the VIPs in the field "controlPlane".
+const controlPlaneName = "control-plane"
+
+// IsControlPlane reports whether a VIP has the name of those in the field "controlPlane", which cannot list their hosts.
+func IsControlPlane(vip *v1alpha1.VIP) bool {
+	return len(vip.Spec.Frontends) > 0 && vip.Spec.Frontends[0].Service.Name == controlPlaneName
 }

@@ -177,3 +177,41 @@ func checkIPv6(proc string) Finding {
 	}
 	return finding
 }
+
+// IPv6State says whether a device can have IPv6 addresses. The zero value means that nothing is known to prevent that.
+type IPv6State struct {
+	// Unsupported is true if the kernel does not have IPv6.
+	Unsupported bool
+	// DisabledBy is the name of the sysctl that disables IPv6 on the device, or "".
+	DisabledBy string
+}
+
+// ReadIPv6State returns the state of IPv6 on a device, or for a missing device the state that a new one gets. procSysNet
+// is a mount of /proc/sys/net.
+func ReadIPv6State(procSysNet, device string) IPv6State {
+	exists := func(path string) bool {
+		_, err := os.Stat(filepath.Join(procSysNet, path))
+		return !errors.Is(err, os.ErrNotExist)
+	}
+	isSet := func(path string) bool {
+		value, err := os.ReadFile(filepath.Join(procSysNet, path))
+		return err == nil && strings.TrimSpace(string(value)) != "0"
+	}
+	if !exists("ipv6") {
+		return IPv6State{Unsupported: exists("ipv4")}
+	}
+
+	const all = "ipv6/conf/all/disable_ipv6"
+	own := "ipv6/conf/" + device + "/disable_ipv6"
+	if !exists(own) {
+		own = "ipv6/conf/default/disable_ipv6"
+	}
+	// Only the device's own value counts. A write to "all" changes every device, so that is the remedy if both are set.
+	switch {
+	case !isSet(own):
+		return IPv6State{}
+	case isSet(all):
+		return IPv6State{DisabledBy: sysctlName(all)}
+	}
+	return IPv6State{DisabledBy: sysctlName(own)}
+}

@@ -158,3 +158,27 @@ IPv6                        note       for IPv6 VIPs
 		t.Errorf("got:\n%s\nwant:\n%s", got, want)
 	}
 }
+
+func TestIPv6DependsOnTheDevicesOwnSysctl(t *testing.T) {
+	for name, test := range map[string]struct {
+		values map[string]string
+		want   IPv6State
+	}{
+		"enabled":            {map[string]string{"all": "0", "eth0.5": "0"}, IPv6State{}},
+		"enabled on it only": {map[string]string{"all": "1", "default": "1", "eth0.5": "0"}, IPv6State{}},
+		"disabled":           {map[string]string{"all": "1", "eth0.5": "1"}, IPv6State{DisabledBy: "net.ipv6.conf.all.disable_ipv6"}},
+		"disabled on it":     {map[string]string{"all": "0", "eth0.5": "1"}, IPv6State{DisabledBy: "net.ipv6.conf.eth0/5.disable_ipv6"}},
+		"a new device":       {map[string]string{"all": "0", "default": "1"}, IPv6State{DisabledBy: "net.ipv6.conf.default.disable_ipv6"}},
+		"no IPv6 at all":     {nil, IPv6State{Unsupported: true}},
+	} {
+		root := t.TempDir()
+		err := os.Mkdir(filepath.Join(root, "ipv4"), 0o755)
+		for device, value := range test.values {
+			dir := filepath.Join(root, "ipv6", "conf", device)
+			err = errors.Join(err, os.MkdirAll(dir, 0o755), os.WriteFile(filepath.Join(dir, "disable_ipv6"), []byte(value+"\n"), 0o644))
+		}
+		if got := ReadIPv6State(root, "eth0.5"); err != nil || got != test.want {
+			t.Errorf("%s: got %+v, error %v", name, got, err)
+		}
+	}
+}

@@ -101,7 +101,7 @@ func (t *tester) prepare(ctx context.Context, arg string, test *connectivity.Tes
 	*test = t.planTest(ctx, cluster, read, names)
 	_, port := connectivity.CutPort(arg)
 	// arg can only contain a port if it is an IP address, and an IP address results in exactly one target.
-	return port.Apply(test.Targets[0])
+	return port.Apply(test.Targets[0], test.Services)
 }
 
 // planTest chooses the nodes to ask about the VIPs with the given names.

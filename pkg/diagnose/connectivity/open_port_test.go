@@ -141,7 +141,7 @@ func TestAPortWithOnlyAUDPServerIsTestedWithUDP(t *testing.T) {
 	s.floating()
 	s.target.Listeners = listening("0.0.0.0:1194/udp")
 	_, filter := CutPort(testVIP + ":1194")
-	if err := filter.Apply(s.target); err != nil || portOf(s.target.Frontends[0]) != "1194/UDP" {
+	if err := filter.Apply(s.target, nil); err != nil || portOf(s.target.Frontends[0]) != "1194/UDP" {
 		t.Errorf("the frontends are %v, and the error is %v", s.target.Frontends, err)
 	}
 

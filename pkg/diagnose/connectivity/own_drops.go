@@ -6,7 +6,10 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
+
+	corev1 "k8s.io/api/core/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/model"
@@ -82,7 +85,7 @@ func (j *judge) ownDropSteps() (steps []Step) {
 		for _, d := range j.vipByNode[node].OwnDrops {
 			found := reason.ClientOutsideRanges.For(node, d.Client, d.portName())
 			if d.Closed {
-				found = reason.NoSuchPort.For(node, d.Client, d.portName())
+				found = j.whyClosed(node, d)
 			}
 			switch {
 			case named[found], j.isNodeAddress(d.Client), !d.isFor(j.frontend) && slices.ContainsFunc(j.Frontends, d.isFor):
@@ -99,4 +102,32 @@ func (j *judge) ownDropSteps() (steps []Step) {
 	}
 	steps = append(steps, others...)
 	return steps[:min(len(steps), maxListed)]
+}
+
+// whyClosed explains the drop of packets to a port that the VIP does not have.
+func (j *judge) whyClosed(node string, d OwnDrop) reason.Finding {
+	if service, port := findNodePort(j.Services, j.VIP, d.Port, string(d.Protocol)); service != "" {
+		return reason.NodePortAtVIP.For(node, d.Client, d.portName(), service, port)
+	}
+	return reason.NoSuchPort.For(node, d.Client, d.portName())
+}
+
+// findNodePort returns the Service of a VIP that has a nodePort, and the port to which that belongs. service is "" if
+// there is none. An empty protocol matches any. kubectl prints both numbers, as in 80:31660/TCP, so users confuse them.
+func findNodePort(services map[string]Service, vip *v1alpha1.VIP, nodePort int32, protocol string) (service string, port int32) {
+	for i := range vip.Spec.Frontends {
+		f := &vip.Spec.Frontends[i]
+		object := services[ServiceOf(f)].Object
+		otherProtocol := protocol != "" && !strings.EqualFold(protocol, string(f.Protocol))
+		if object == nil || otherProtocol {
+			continue
+		}
+		belongs := func(p corev1.ServicePort) bool {
+			return p.NodePort == nodePort && p.Port == f.Port && p.Protocol == f.Protocol
+		}
+		if slices.ContainsFunc(object.Spec.Ports, belongs) {
+			return ServiceOf(f), f.Port
+		}
+	}
+	return "", 0
 }

@@ -2,6 +2,7 @@ package connectivity
 
 import (
 	"net/netip"
+	"strings"
 	"testing"
 	"time"
 
@@ -40,6 +41,22 @@ func TestDropsByOwnRulesAreNamedWithTheirSetting(t *testing.T) {
 		"a client keeps trying":       {restricted(8, func(*fixture) {}), "warning own rules", "203.0.113.7 & spec.loadBalancerSourceRanges"},
 		"a client uses another protocol": {func(s *fixture) { s.traceOwnDrops(80, model.UDP, 8) },
 			"warning own rules", "NoSuchPort & 203.0.113.7 & add 80/UDP to spec.ports"},
+		"a client tries the nodePort": {func(s *fixture) { s.setNodePort(31660); s.traceOwnDrops(31660, model.TCP, 8) },
+			"note own rules", "a nodePort of Service shop/web & connect to port 80 of the VIP"},
 		"a scanner tries another port": {func(s *fixture) { s.traceOwnDrops(22, model.TCP, 8) }, "note own rules", "203.0.113.7 & add 22/TCP to spec.ports"},
 	})
+}
+
+func (s *fixture) setNodePort(nodePort int32) {
+	port := &s.Services["shop/web"].Object.Spec.Ports[0]
+	port.Port, port.NodePort = s.frontend.Port, nodePort
+}
+
+func TestASubjectWithTheNodePortIsToldTheVIPsPort(t *testing.T) {
+	s := newFixture()
+	s.setNodePort(31660)
+	_, filter := CutPort("192.0.2.10:31660")
+	if err := filter.Apply(s.target, s.Services); err == nil || !strings.HasSuffix(err.Error(), "At the VIP, use 192.0.2.10:80") {
+		t.Errorf("the error is %v", err)
+	}
 }

@@ -129,7 +129,7 @@ func TestAnOpenPortIsTested(t *testing.T) {
 		s.floating()
 		s.call.Outcome = outcome
 		_, filter := CutPort(testVIP + ":8080")
-		if err := filter.Apply(s.target); err != nil {
+		if err := filter.Apply(s.target, nil); err != nil {
 			t.Fatal(err)
 		}
 		result := Judge(s.Facts)

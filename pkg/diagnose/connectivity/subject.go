@@ -33,8 +33,8 @@ func CutPort(subject string) (rest string, filter PortFilter) {
 }
 
 // Apply removes the frontends that do not match the filter from a target. If none is left, the port is tested as an open
-// port. Apply returns an error if the VIP has no open ports.
-func (p PortFilter) Apply(target *Target) error {
+// port. Apply returns an error if the VIP has no open ports. services is Facts.Services.
+func (p PortFilter) Apply(target *Target, services map[string]Service) error {
 	if p.port == 0 {
 		return nil
 	}
@@ -44,12 +44,15 @@ func (p PortFilter) Apply(target *Target) error {
 		return otherProtocol || p.port < f.Port || p.port > max(f.Port, f.EndPort)
 	})
 	protocol := corev1.Protocol(cmp.Or(strings.ToUpper(p.protocol), string(target.Listeners.protocolOf(uint16(p.port)))))
-	switch {
+	switch service, port := findNodePort(services, target.VIP, p.port, p.protocol); {
 	case len(target.Frontends) > 0:
 	case !slices.Contains([]corev1.Protocol{corev1.ProtocolTCP, corev1.ProtocolUDP, corev1.ProtocolSCTP}, protocol):
 		return fmt.Errorf("invalid protocol %q. Use TCP, UDP or SCTP", p.protocol)
 	case vipinfo.HasAllPortsOpen(target.VIP):
 		target.addOpenPort(Port{uint16(p.port), model.Protocol(protocol)}, fromUser)
+	case service != "":
+		return fmt.Errorf("port %d is a nodePort of Service %s, which is only open at the nodes' own addresses. At the VIP, use %s",
+			p.port, service, netip.AddrPortFrom(addressOf(target.VIP), uint16(port)))
 	default:
 		return fmt.Errorf("VIP %s does not have port %s. Specify one of its ports (%s), or only the address", target.VIP.Spec.Address,
 			path.Join(fmt.Sprint(p.port), p.protocol), cmp.Or(listNames(all), "it has none"))
@@ -79,6 +82,14 @@ func (l Listeners) PortsAt(vip netip.Addr) (ports []Port) {
 		return cmp.Or(cmp.Compare(a.Number, b.Number), cmp.Compare(a.Protocol, b.Protocol))
 	})
 	return slices.Compact(ports)
+}
+
+// BoundElsewhere returns the addresses on which a port's server listens, unless it gets the packets for a VIP.
+func (l Listeners) BoundElsewhere(vip netip.Addr, port Port) []netip.Addr {
+	if l.serves(vip, port) {
+		return nil
+	}
+	return model.Map(l.on(port), func(listener model.Listener) netip.Addr { return listener.Addr })
 }
 
 // listensAt reports whether a socket may get the packets for a VIP. A socket on :: usually gets IPv4, too.

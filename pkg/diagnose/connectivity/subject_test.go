@@ -22,7 +22,7 @@ func TestASubjectMayNameAPort(t *testing.T) {
 		target := &Target{VIP: vip}
 		target.Frontends, _ = Question{}.Frontends(vip)
 		rest, filter := CutPort(subject)
-		err := filter.Apply(target)
+		err := filter.Apply(target, nil)
 		if got := fmt.Sprintln(rest, model.Map(target.Frontends, portOf), err); !strings.HasPrefix(got, want) {
 			t.Errorf("%s: got %s, want %s", subject, got, want)
 		}

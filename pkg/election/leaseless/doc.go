@@ -29,5 +29,6 @@
 // speaker. The package never touches the datapath.
 //
 // The file group.go keeps VIPs together on one host. carrier.go decides between two holders after a link has lost its
-// carrier. role.go decides which role the notify commands of lb.yaml are told, and when. timing.go has the durations.
+// carrier. role.go decides which role the notify commands of lb.yaml are told, and when. obstacles.go tells the
+// peers why a host could not hold a VIP. timing.go has the durations.
 package leaseless

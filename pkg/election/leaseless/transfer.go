@@ -246,7 +246,7 @@ func (s *state) whyNoMove(now election.Instant, name string, v *vip, host string
 	case report.Fault && mine.health != faulty:
 		return "its " + report.Failure
 	case !s.canTake(now, name, v, host):
-		return "see the log of " + host
+		return cmp.Or(p.heartbeat.obstaclesByVIP()[name].Cause, "see the log of "+host)
 	case s.preempts(v, mine, theirs, p.heartbeat.File == s.digest):
 		return "preempt is enabled, so the VIP would move back. Stop fairlead-lb on this host, or " +
 			"make " + host + " the preferred host in the " +

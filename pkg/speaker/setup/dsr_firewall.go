@@ -16,7 +16,7 @@ import (
 // (DSR). Call it after each call of the method Provide, because the result depends on the configuration: adding one
 // masqueraded port changes the conntrack state in which the firewall sees the packets of all other ports.
 func (l *Layers) LogDSRFirewall(ctx context.Context, syns []firewall.Packet) {
-	for _, finding := range l.checkDSRFirewall(syns) {
+	for _, finding := range l.CheckDSRFirewall(syns) {
 		logger := klog.FromContext(ctx).WithValues("reason", finding.Detail, "remedy", finding.Remedy)
 		if finding.State == sysctl.Note {
 			logger.Info("A firewall may break connections to " + finding.What)
@@ -45,9 +45,9 @@ func (l *Layers) ClosedPorts(packets []firewall.Packet) (closed []reason.Problem
 	return closed
 }
 
-// checkDSRFirewall finds the DSR frontends for which a firewall would allow the client's SYN but drop its later
+// CheckDSRFirewall finds the DSR frontends for which a firewall would allow the client's SYN but drop its later
 // packets. If the rules cannot be read, it returns nothing, because checkInputFirewall reports that.
-func (l *Layers) checkDSRFirewall(syns []firewall.Packet) (findings []sysctl.Finding) {
+func (l *Layers) CheckDSRFirewall(syns []firewall.Packet) (findings []sysctl.Finding) {
 	if len(syns) == 0 {
 		return nil
 	}

@@ -96,7 +96,7 @@ func (s hostChecker) checkClientPorts(file File) (findings []sysctl.Finding) {
 			What: "VIP " + closed.VIP.String(), State: sysctl.NeedsYou, Why: "clients must reach its ports", Detail: closed.Sentence(), Remedy: closed.Remedy(),
 		})
 	}
-	return append(findings, s.checkDSRFirewall(file.DSRPackets)...)
+	return append(findings, s.CheckDSRFirewall(file.DSRPackets)...)
 }
 
 // Report prints the findings as a table. It returns an error if an administrator has to fix any of them.
