@@ -167,8 +167,12 @@ func (t *obstacleTracker) update(
 			if left > 0 {
 				again = min(cmp.Or(again, left), left)
 			}
-		case !seen.Served && cmp.Or(seen.KernelError, state.LastingError) != "":
-			obstacles[vip.Name] = obstacle{Finding: reason.RefusedSetup.For(cmp.Or(seen.KernelError, state.LastingError))}
+		case seen.Served:
+		case seen.KernelError != "":
+			obstacles[vip.Name] = obstacle{Finding: reason.RefusedSetup.For(seen.KernelError)}
+		// An error of the whole host may be about other VIPs, so it counts only if this one should be bound.
+		case seen.Held && state.LastingError != "":
+			obstacles[vip.Name] = obstacle{Finding: reason.RefusedSetup.For(state.LastingError)}
 		}
 	}
 	return obstacles, again

@@ -140,3 +140,13 @@ func TestARefusalSurvivesAReloadUnlessTheVIPChanges(t *testing.T) {
 		t.Error("the refusal applies to other settings")
 	}
 }
+
+func TestAnErrorOfTheHostCountsOnlyForAVIPThatItKeepsUnbound(t *testing.T) {
+	for seen, want := range map[speaker.VIPState]int{{}: 0, {Held: true, Served: true}: 0, {Held: true}: 1} {
+		state := hostState(seen)
+		state.LastingError = "denied"
+		if obstacles, _ := new(obstacleTracker).update(fileWithVIP(t, "address: 192.0.2.9"), state, withoutIPv6On(""), time.Now()); len(obstacles) != want {
+			t.Errorf("%+v: the obstacles are %v", seen, obstacles)
+		}
+	}
+}
