@@ -16,6 +16,7 @@ import (
 
 // Test runs the connectivity test for the VIP that has the given address, or for all VIPs if address is empty.
 func (h *Host) Test(ctx context.Context, address string, connect bool, request connectivity.Request) (connectivity.Result, error) {
+	h.awaitStart(ctx)
 	address, port := connectivity.CutPort(address)
 	file := h.File()
 	vips, checked := file.VIPs, file

@@ -33,7 +33,7 @@ type sharedObstacle struct {
 const (
 	maxObstacleCauses = 4
 	maxObstacleVIPs   = 100
-	maxObstacleBytes  = 400
+	maxObstacleBytes  = 600
 )
 
 // setObstacles replaces this host's obstacles, and makes a heartbeat due if they have changed.

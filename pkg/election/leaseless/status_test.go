@@ -25,3 +25,15 @@ func TestThePortIsBlamedOnlyWhileAHostIsUnheard(t *testing.T) {
 	p.settings.ConflictRemedies = map[string]string{"web": "Set arp_ignore"}
 	expect("02:00:00:00:00:99", "Set arp_ignore", "emove the address")
 }
+
+func TestANewHostListensUntilItHasHeardAllPeersOrWaitedInVain(t *testing.T) {
+	p := newFixture(t)
+	p.receiveHeartbeat(1, nil)
+	if !p.isListening(p.now) || p.isListening(p.now.Add(listenFor)) {
+		t.Error("the host does not wait for lb3, or waits too long")
+	}
+	p.receiveHeartbeat(3, nil)
+	if p.isListening(p.now) {
+		t.Error("the host waits although it has heard all peers")
+	}
+}
