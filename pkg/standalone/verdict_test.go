@@ -34,6 +34,7 @@ func (s quietSpeaker) AddressConflict(string) reason.Finding { return s.conflict
 // loneHost returns the first host of a file. Its elector does not run, so it holds nothing and hears nobody.
 func loneHost(file *Content) *Host {
 	elector := leaseless.New(leaseless.Config{Host: "lb1", Port: 7476, Clock: election.BootTime})
+	elector.SetSettings(file.Settings())
 	elector.SetHosts(file.Order, file.Digest)
 	elector.SetInfo(leasefmt.Info{Addresses: firstHost})
 	h := &Host{

@@ -1,6 +1,7 @@
 package leaseless
 
 import (
+	"net/netip"
 	"strings"
 	"testing"
 	"time"
@@ -35,5 +36,21 @@ func TestANewHostListensUntilItHasHeardAllPeersOrWaitedInVain(t *testing.T) {
 	p.receiveHeartbeat(3, nil)
 	if p.isListening(p.now) {
 		t.Error("the host waits although it has heard all peers")
+	}
+}
+
+func TestAHostThatNoVIPListsStillExchangesHeartbeats(t *testing.T) {
+	p := newFixture(t)
+	p.setSettings(Settings{Hosts: []netip.Addr{address(1), address(2)}})
+	p.setHosts(map[string][]netip.Addr{testVIP: {address(1)}}, "file")
+	if len(p.own) != 1 || len(p.peerAddresses()) != 1 {
+		t.Errorf("it sends from %v to %v", p.own, p.peerAddresses())
+	}
+	p.advance(time.Minute)
+	p.wantHolds(false, "without being listed")
+
+	p.setHosts(nil, "file")
+	if len(p.listed) > 0 {
+		t.Errorf("without Layer 2 VIPs, the hosts %v exchange heartbeats", p.listed)
 	}
 }
