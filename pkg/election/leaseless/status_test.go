@@ -1,6 +1,7 @@
 package leaseless
 
 import (
+	"net/netip"
 	"strings"
 	"testing"
 	"time"
@@ -24,4 +25,32 @@ func TestThePortIsBlamedOnlyWhileAHostIsUnheard(t *testing.T) {
 	expect(peerMAC, "UDP port 7000", "conflictDetection")
 	p.settings.ConflictRemedies = map[string]string{"web": "Set arp_ignore"}
 	expect("02:00:00:00:00:99", "Set arp_ignore", "emove the address")
+}
+
+func TestANewHostListensUntilItHasHeardAllPeersOrWaitedInVain(t *testing.T) {
+	p := newFixture(t)
+	p.receiveHeartbeat(1, nil)
+	if !p.isListening(p.now) || p.isListening(p.now.Add(listenFor)) {
+		t.Error("the host does not wait for lb3, or waits too long")
+	}
+	p.receiveHeartbeat(3, nil)
+	if p.isListening(p.now) {
+		t.Error("the host waits although it has heard all peers")
+	}
+}
+
+func TestAHostThatNoVIPListsStillExchangesHeartbeats(t *testing.T) {
+	p := newFixture(t)
+	p.setSettings(Settings{Hosts: []netip.Addr{address(1), address(2)}})
+	p.setHosts(map[string][]netip.Addr{testVIP: {address(1)}}, "file")
+	if len(p.own) != 1 || len(p.peerAddresses()) != 1 {
+		t.Errorf("it sends from %v to %v", p.own, p.peerAddresses())
+	}
+	p.advance(time.Minute)
+	p.wantHolds(false, "without being listed")
+
+	p.setHosts(nil, "file")
+	if len(p.listed) > 0 {
+		t.Errorf("without Layer 2 VIPs, the hosts %v exchange heartbeats", p.listed)
+	}
 }
