@@ -203,14 +203,20 @@ func TestKernelUnboundVIPsStopAnsweringAfterTheirLifetime(t *testing.T) {
 
 // Calico on the new holder does not know a connection that has moved, and leaves its packets to the kernel.
 func TestKernelConnectionsThatMoveToAnUnboundVIPAreReset(t *testing.T) {
-	for _, byBGP := range []bool{false, true} {
+	for _, site := range []string{"Layer 2", "BGP", "spec.loadBalancerIP"} {
 		n, _, unbound := withUnboundVIPs(t)
-		if byBGP {
+		switch site {
+		case "BGP":
 			unbound.Routed, unbound.Bindings = unbound.VIPs.Addrs(), nil
+		case "spec.loadBalancerIP":
+			run(t, n.holder, "", "sh", "-ec", "ip link add bpfin.cali up type veth peer name bpfout.cali; ip link set bpfout.cali up;"+
+				"ip route add "+vips[0]+" dev bpfin.cali")
+			run(t, n.holder, `table ip unknown { chain mark-them { type filter hook prerouting priority -600
+				ip daddr `+vips[0]+` tcp flags & syn == 0 iifname != "lo" meta mark set 0x05000000; }; }`, "nft", "-f", "-")
 		}
 		n.node.apply(unbound)
 		if local := localRoutes(t, n.holder); local != nil {
-			t.Errorf("with BGP %t, %v are local addresses", byBGP, local)
+			t.Errorf("with %s, %v are local addresses", site, local)
 		}
 
 		for i, vip := range vips {
@@ -218,7 +224,7 @@ func TestKernelConnectionsThatMoveToAnUnboundVIPAreReset(t *testing.T) {
 			run(t, n.client, "", "ip", "route", "replace", vip, "via", holders[i])
 			_, _ = conn.Write([]byte("?"))
 			if _, err := conn.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
-				t.Errorf("with BGP %t, the connection to %s ends with %v, want a reset", byBGP, vip, err)
+				t.Errorf("with %s, the connection to %s ends with %v, want a reset", site, vip, err)
 			}
 		}
 		n.wantAnswers("after the move")
