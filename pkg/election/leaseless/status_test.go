@@ -49,6 +49,12 @@ func TestAHostThatNoVIPListsStillExchangesHeartbeats(t *testing.T) {
 	p.advance(time.Minute)
 	p.wantHolds(false, "without being listed")
 
+	p.setSettings(Settings{Hosts: []netip.Addr{address(1), address(2), address(3)}})
+	p.setHosts(map[string][]netip.Addr{testVIP: {address(1)}}, "file")
+	if peers := p.listPeers(p.now); len(peers) != 1 || peers[0].Addresses[0] != address(1) {
+		t.Errorf("the silent peers are %v, want only the host of the VIP", peers)
+	}
+
 	p.setHosts(nil, "file")
 	if len(p.listed) > 0 {
 		t.Errorf("without Layer 2 VIPs, the hosts %v exchange heartbeats", p.listed)
