@@ -27,7 +27,7 @@ func (c *Content) CheckOtherPrograms(ctx context.Context) []sysctl.Finding {
 	if errors.Join(errOwn, err) != nil {
 		return nil // without the host's addresses there is nothing to check
 	}
-	return append(c.findLeftoverVIPs(own, unannounced), c.findNodePorts(ctx, own, probeOwnPort)...)
+	return append(c.findLeftoverVIPs(own, unannounced), c.findNodePorts(ctx, own, newOwnPorts().probe)...)
 }
 
 // findLeftoverVIPs finds the VIPs that this host may hold, but that are already configured on one of its devices. That

@@ -76,7 +76,7 @@ func TestAServerOfTheHostIsNoNodePort(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer server.Close()
-	if got := probeOwnPort(t.Context(), corev1.ProtocolTCP, netip.MustParseAddrPort(server.Addr().String())); got != portListens {
+	if got := newOwnPorts().probe(t.Context(), corev1.ProtocolTCP, netip.MustParseAddrPort(server.Addr().String())); got != portListens {
 		t.Errorf("the state is %d, want %d", got, portListens)
 	}
 }

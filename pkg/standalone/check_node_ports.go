@@ -6,15 +6,16 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"sync"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/config/lbyaml"
-	"github.com/fairlead/fairlead/pkg/datapath/netif"
 	"github.com/fairlead/fairlead/pkg/datapath/nodeping"
 	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
+	"github.com/fairlead/fairlead/pkg/diagnose/connectivity"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/version"
 )
@@ -106,11 +107,18 @@ func (c *Content) backendsOf(f v1alpha1.Frontend) (backends []netip.AddrPort) {
 	return backends
 }
 
-// probeOwnPort checks whether a socket listens on a port of this host. If no TCP socket does, it connects to the port
-// to find out whether a DNAT rule serves it.
-func probeOwnPort(ctx context.Context, protocol corev1.Protocol, at netip.AddrPort) portState {
-	listeners, _ := netif.Listeners() // without them, the connection below decides
-	if slices.ContainsFunc(listeners, func(l model.Listener) bool { return l.Port == at.Port() && l.Proto == model.Protocol(protocol) }) {
+// ownPorts probes the ports of this host. It is a function that returns the listening sockets.
+type ownPorts func() connectivity.Listeners
+
+// newOwnPorts reads the sockets only once, because a file may have hundreds of local backends.
+func newOwnPorts() ownPorts {
+	return sync.OnceValue(readListeners)
+}
+
+// probe checks whether a socket listens on a port. If no TCP socket does, it connects to the port to find out whether a
+// DNAT rule serves it.
+func (listeners ownPorts) probe(ctx context.Context, protocol corev1.Protocol, at netip.AddrPort) portState {
+	if slices.ContainsFunc(listeners(), func(l model.Listener) bool { return l.Port == at.Port() && l.Proto == model.Protocol(protocol) }) {
 		return portListens
 	}
 

@@ -125,12 +125,17 @@ func (c *Content) whyNotListening(vip *v1alpha1.VIP, host string, listeners conn
 		args := []any{host, fmt.Sprintf("%d/%s", port.Number, port.Protocol), model.JoinTruncated(model.Map(bound, netip.Addr.String), ", "), addr}
 		// A port on loopback, beside servers that listen at the VIP, is usually a health endpoint.
 		isHidden := !slices.ContainsFunc(bound, func(a netip.Addr) bool { return !a.IsLoopback() })
-		if !isHidden || len(listeners.PortsAt(addr)) == 0 {
+		if !isHidden || isServicePort(port.Number) || len(listeners.PortsAt(addr)) == 0 {
 			return reason.OpenPortBoundElsewhere.For(args...)
 		}
 		note = reason.OnlyForTheHost.For(args...)
 	}
 	return note
+}
+
+// isServicePort reports whether clients are expected at a port: a system port, or that of MySQL or PostgreSQL.
+func isServicePort(port uint16) bool {
+	return port < 1024 || port == 3306 || port == 5432
 }
 
 // problemsOfHolder returns the problems of a VIP that has too many holders, or whose holder does not serve it.
@@ -159,7 +164,7 @@ func (h *Host) failedChecks(ctx context.Context, file *Content) (found []reason.
 	own, _ := localAddresses() // CheckCommands reports the error
 	_, scripts := file.CheckScripts()
 	add(reason.RouterBetween, file.CheckRouters())
-	add(reason.FailedCheck, slices.Concat(h.CheckFirewall(file.Packets(true)), scripts, file.findNodePorts(ctx, own, probeOwnPort)))
+	add(reason.FailedCheck, slices.Concat(h.CheckFirewall(file.Packets(true)), scripts, file.findNodePorts(ctx, own, newOwnPorts().probe)))
 	// Clients that use a DNS name need no certificate for the VIP.
 	add(reason.DoubtfulCheck, file.CheckCertificates(ctx))
 	return found

@@ -100,13 +100,15 @@ func TestTheCheckedServerMustListenAtAFloatingAddress(t *testing.T) {
 		{v4, "127.0.0.1:80 0.0.0.0:22", "fault"},
 		{v4, "127.0.0.1:80 192.0.2.1:80 0.0.0.0:9100", "fault"},
 		{v6, "0.0.0.0:80 [::]:9100", "fault"},
-		{v4, "127.0.0.1:80 0.0.0.0:443", "note"},
+		{v4, "127.0.0.1:80 0.0.0.0:9100", "fault"},
+		{v4, "127.0.0.1:8404 0.0.0.0:22", "fault"},
+		{v4, "127.0.0.1:8404 0.0.0.0:443", "note"},
 	} {
 		listeners := model.Map(strings.Fields(test.listeners), func(text string) model.Listener {
 			at := netip.MustParseAddrPort(text)
 			return model.Listener{Addr: at.Addr(), Port: at.Port(), Proto: model.TCP}
 		})
-		file := fileWithVIP(t, fmt.Sprintf("address: %q, hostChecks: [{port: 80}]", test.vip))
+		file := fileWithVIP(t, fmt.Sprintf("address: %q, hostChecks: [{port: 80}, {port: 8404}]", test.vip))
 		found, got := file.whyNotListening(file.VIPs[0], "lb1", listeners), ""
 		if found.IsFault() {
 			got = "fault"
