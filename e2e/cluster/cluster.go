@@ -105,6 +105,7 @@ const (
 	// K3s is flannel with the network policies of K3s.
 	K3s       = "k3s"
 	Cilium    = "cilium"
+	Calico    = "calico"
 	UFW       = "ufw"
 	Firewalld = "firewalld"
 )
@@ -155,6 +156,8 @@ const (
 	StartKubeProxy FaultKind = "start-kube-proxy"
 	// RestartCilium replaces the agent of Cilium on a node, and waits for the new one.
 	RestartCilium FaultKind = "restart-cilium"
+	// RestartCalico replaces calico-node on a node, and waits for the new one.
+	RestartCalico FaultKind = "restart-calico"
 	// PowerOff sets the links of a node down, kills all processes on the node and removes its
 	// kernel state, until PowerOn.
 	PowerOff FaultKind = "power-off"

@@ -27,6 +27,7 @@ var nodeFaults = []struct {
 	{cluster.KillRelay, "Kill the node's relay with SIGKILL, until heal"},
 	{cluster.StopRelay, "Stop the node's relay with SIGTERM, until heal"},
 	{cluster.RestartCilium, "Restart the node's agent of Cilium, with the current ConfigMap"},
+	{cluster.RestartCalico, "Restart the node's calico-node, like a rollout"},
 	{cluster.RestartKubeProxy, "Restart the node's kube-proxy with SIGTERM"},
 	{
 		cluster.StopKubeProxy,

@@ -25,6 +25,7 @@ type runFlags struct {
 	manifests, kernel, kube  string
 	memory, release, plugin  string
 	cilium, ciliumSetup      string
+	calico, calicoSetup      string
 	without                  string
 	dataNetwork              bool
 	keepLogs, quiet          bool
@@ -46,9 +47,11 @@ func (f *runFlags) add(command *cobra.Command) {
 	flags.StringArrayVar(&f.apiArgs, "kube-apiserver-arg", nil, "additional flag for kube-apiserver (repeatable)")
 	flags.StringArrayVar(&f.managerArgs, "kube-controller-manager-arg", nil, "additional flag for kube-controller-manager (repeatable)")
 	flags.StringVar(&f.plugin, "plugin", driver.None,
-		"network plugin: flannel, k3s (flannel with network policies), cilium or none (plain routes)")
+		"network plugin: flannel, k3s (flannel with network policies), cilium, calico or none (plain routes)")
 	flags.StringVar(&f.cilium, "cilium", os.Getenv("CILIUM"), "directory with the programs for --plugin cilium; the default is $CILIUM")
 	flags.StringVar(&f.ciliumSetup, "cilium-setup", "defaults", "name of the ConfigMap in the directory config of --cilium")
+	flags.StringVar(&f.calico, "calico", os.Getenv("CALICO"), "directory with the programs for --plugin calico; the default is $CALICO")
+	flags.StringVar(&f.calicoSetup, "calico-setup", "ipip", "data plane of --plugin calico: ipip, crosssubnet, vxlan or ebpf")
 	flags.StringSliceVar(&f.firewalls, "firewall", []string{driver.None},
 		"firewall of the nodes: ufw, firewalld or none; "+
 			"a list with commas is for the first nodes, and its last entry for all others")
@@ -150,10 +153,14 @@ func (f *runFlags) run(command, env []string) error {
 	if f.plugin != driver.None {
 		config.Plugin = f.plugin
 	}
-	config.CiliumSetup = f.ciliumSetup
+	config.CiliumSetup, config.CalicoSetup = f.ciliumSetup, f.calicoSetup
 	config.Cilium, err = filepath.Abs(f.cilium)
 	if err != nil {
 		return fmt.Errorf("find the programs of Cilium: %w", err)
+	}
+	config.Calico, err = filepath.Abs(f.calico)
+	if err != nil {
+		return fmt.Errorf("find the programs of Calico: %w", err)
 	}
 	if err := config.Validate(); err != nil {
 		return usageError{err}

@@ -2,16 +2,12 @@ package driver
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
-	"net/netip"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -22,12 +18,9 @@ import (
 	"github.com/fairlead/fairlead/e2e/lab/agent"
 	"github.com/fairlead/fairlead/e2e/lab/machine"
 	"github.com/fairlead/fairlead/e2e/lab/topology"
-	"github.com/fairlead/fairlead/e2e/lab/wire"
 )
 
 const (
-	// ciliumKernel replaces User-Mode Linux, which has no BPF JIT.
-	ciliumKernel = debianPrefix + "trixie"
 	// ciliumCompiler compiles the agents' programs.
 	ciliumCompiler = "clang-19"
 	// ciliumTimeout limits the start of an agent, which takes minutes in an emulated guest.
@@ -170,41 +163,10 @@ func (d *Driver) restartCilium(ctx context.Context, n *node) error {
 	return errors.Join(err, n.plugin.run(), d.awaitCilium(ctx, n))
 }
 
-// callCilium runs a command of Cilium's CNI program for a pod, and returns its output.
-func (d *Driver) callCilium(ctx context.Context, p *pod, command string) (string, error) {
-	_, pid, _ := p.service.status()
-	var out strings.Builder
-	err := d.doWith(ctx, p.node.name, wire.Stdio{In: strings.NewReader(`{"cniVersion": "1.0.0", "name": "cilium", "type": "cilium-cni"}`), Out: &out}, []string{
-		"env", "CNI_COMMAND=" + command, "CNI_PATH=" + d.config.Cilium, "CNI_IFNAME=" + topology.Interface, p.containerID(),
-		fmt.Sprintf("CNI_NETNS=/proc/%d/ns/net", pid), fmt.Sprintf("CNI_ARGS=IgnoreUnknown=1;K8S_POD_NAMESPACE=%s;K8S_POD_NAME=%s", p.Namespace, p.Name),
-		d.placed(filepath.Join(d.config.Cilium, "cilium-cni")),
-	})
-	return out.String(), err
-}
-
-// plugCiliumPod lets Cilium connect a pod, and takes the addresses that Cilium has chosen. Cilium reads the pod's labels
-// from its Pod object. Like a kubelet, the lab tries again if an agent that still loads its programs does not answer in time.
+// plugCiliumPod lets Cilium connect a pod.
 func (d *Driver) plugCiliumPod(ctx context.Context, p *pod) error {
-	const attempts = 4
-	out, err := d.callCilium(ctx, p, "ADD")
-	for attempt := 1; err != nil && attempt < attempts; attempt++ {
-		_, _ = d.callCilium(ctx, p, "DEL") // the next attempt reports what is wrong
-		out, err = d.callCilium(ctx, p, "ADD")
-	}
-
-	var result struct {
-		IPs []struct{ Address netip.Prefix }
-	}
-	if err := errors.Join(err, json.Unmarshal([]byte(out), &result)); err != nil {
-		return fmt.Errorf("%w: %s", err, out)
-	}
-
-	p.Addresses = nil
-	for _, ip := range result.IPs {
-		p.Addresses = append(p.Addresses, ip.Address.Addr())
-	}
-	slices.SortFunc(p.Addresses, netip.Addr.Compare)
-	return nil
+	const config = `{"cniVersion": "1.0.0", "name": "cilium", "type": "cilium-cni"}`
+	return d.plugWithIPAM(ctx, cniPlugin{program: d.placed(filepath.Join(d.config.Cilium, "cilium-cni")), config: config}, p)
 }
 
 // removeCiliumGroups removes the cgroups of the nodes from the machine. Those of a guest end with it.

@@ -64,6 +64,8 @@ type Config struct {
 	Plugin string
 	// Cilium is the directory with the programs of that plugin, and CiliumSetup names one of its ConfigMaps.
 	Cilium, CiliumSetup string
+	// Calico is the directory with the programs of that plugin, and CalicoSetup is a key of calicoSetups.
+	Calico, CalicoSetup string
 	// Firewalls has the firewalls of the first nodes. The last entry is for all other nodes.
 	Firewalls []string
 	// Servers are the Debian packages that the hosts get without an installation, AllServers, or None.
@@ -103,7 +105,7 @@ func (c Config) Validate() error {
 			return fmt.Errorf("firewall %q: want %s, %s or %s", firewall, cluster.UFW, cluster.Firewalld, None)
 		}
 	}
-	return c.validateCilium()
+	return errors.Join(c.validateCilium(), c.validateCalico())
 }
 
 // Driver is a running lab.

@@ -2,6 +2,7 @@ package driver
 
 import (
 	"io"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -25,7 +26,7 @@ func TestInvalidConfigIsRefused(t *testing.T) {
 		"two control planes":             func(c *Config) { c.ControlPlanes = 2 },
 		"more control planes than nodes": func(c *Config) { c.ControlPlanes, c.Nodes = 3, 2 },
 		"no nodes":                       func(c *Config) { c.Nodes = 0 },
-		"unknown plugin":                 func(c *Config) { c.Plugin = "calico" },
+		"unknown plugin":                 func(c *Config) { c.Plugin = "weave" },
 		"unknown firewall":               func(c *Config) { c.Firewalls = []string{"ufw", "pf"} },
 		"too many nodes":                 func(c *Config) { c.Nodes = topology.MaxNodes + 1 },
 		"unknown product":                func(c *Config) { c.Product = "other" },
@@ -35,6 +36,34 @@ func TestInvalidConfigIsRefused(t *testing.T) {
 		change(&bad)
 		if err := bad.Validate(); err == nil {
 			t.Errorf("%s: no error", name)
+		}
+	}
+}
+
+func TestCalicoNeedsASetupAndItsFiles(t *testing.T) {
+	dir := t.TempDir()
+	for _, name := range []string{"calico", "calico-ipam", "crds.yaml"} {
+		if err := os.WriteFile(filepath.Join(dir, name), nil, 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	good := Config{
+		Nodes: 2, Product: ProductNone, Command: []string{"true"}, Families: topology.Families{V4: true},
+		Plugin: "calico", Calico: dir, CalicoSetup: "ipip",
+	}
+	if err := good.Validate(); err != nil {
+		t.Error(err)
+	}
+	for want, change := range map[string]func(*Config){
+		"has no calico":           func(c *Config) { c.Calico = t.TempDir() },
+		"has no bpftool":          func(c *Config) { c.CalicoSetup = "ebpf" },
+		"want one of crosssubnet": func(c *Config) { c.CalicoSetup = "wireguard" },
+		"needs IPv4":              func(c *Config) { c.Families = topology.Families{V6: true} },
+	} {
+		bad := good
+		change(&bad)
+		if err := bad.Validate(); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("the error is %v, want one with %q", err, want)
 		}
 	}
 }

@@ -65,6 +65,7 @@ func (d *Driver) nodeFault(ctx context.Context, kind cluster.FaultKind, target s
 		cluster.StopKubeProxy:    onProxy((*service).terminate),
 		cluster.StartKubeProxy:   onProxy((*service).run),
 		cluster.RestartCilium:    d.restartCilium,
+		cluster.RestartCalico:    d.restartCalico,
 		cluster.PowerOff:         d.powerOff,
 		cluster.PowerOn:          d.powerOn,
 		cluster.Boot:             d.boot,
@@ -260,7 +261,7 @@ func (d *Driver) powerOn(ctx context.Context, n *node) error {
 			continue
 		}
 		err = errors.Join(err, p.service.run(), d.plugPod(ctx, p))
-		if d.config.hasCilium() { // it chooses new addresses
+		if d.config.pluginHasIPAM() {
 			err = errors.Join(err, d.writePodStatus(ctx, p))
 		}
 	}

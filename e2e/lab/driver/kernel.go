@@ -27,6 +27,9 @@ const nativeUplink = "uplink0"
 // debianPrefix stands before a suite in the name of a kernel, as in debian:trixie.
 const debianPrefix = "debian:"
 
+// bpfKernel replaces User-Mode Linux, which has no BPF JIT.
+const bpfKernel = debianPrefix + "trixie"
+
 // preparePackages installs missing commands, and unpacks the servers.
 func (d *Driver) preparePackages(ctx context.Context) (err error) {
 	// The lab and kube-proxy run these commands on hosts.
@@ -38,6 +41,9 @@ func (d *Driver) preparePackages(ctx context.Context) (err error) {
 	if d.config.hasCilium() {
 		sets = append(sets, "cilium")
 		commands = append(commands, ciliumCompiler, "ethtool")
+	}
+	if d.config.hasCalico() {
+		sets, commands = append(sets, "plugin"), append(commands, "ethtool")
 	}
 	if slices.ContainsFunc(commands, isMissing) {
 		script := exec.CommandContext(ctx, filepath.Join(d.config.Root, "e2e/packages.sh"), sets...)
@@ -72,8 +78,9 @@ func loadBridgeFilter(ctx context.Context) error {
 
 // chooseKernel returns HostKernel or the path of a guest's kernel.
 func (d *Driver) chooseKernel(ctx context.Context) (string, error) {
-	if d.config.hasCilium() && d.config.Kernel == "" && !guest.HasIPVS(ctx) {
-		return chooseKernel(ctx, ciliumKernel, d.config.Root, d.config.Progress)
+	needsBPF := d.config.hasCilium() || d.config.hasCalicoEBPF()
+	if needsBPF && d.config.Kernel == "" && !guest.HasIPVS(ctx) {
+		return chooseKernel(ctx, bpfKernel, d.config.Root, d.config.Progress)
 	}
 	if d.config.Without != "" && d.config.Kernel == "" {
 		return get(ctx, d.config.Root, "kernel", d.config.Progress)

@@ -110,6 +110,11 @@ func (d *Driver) addBareHost(ctx context.Context, i int) error {
 			return err
 		}
 	}
+	if d.config.hasCalico() {
+		if err := d.doAsCalico(ctx, i, d.calicoScript(), "boot", d.config.Calico); err != nil {
+			return err
+		}
+	}
 	return d.useRealFrames(ctx, topology.Node(i))
 }
 

@@ -23,7 +23,7 @@ const (
 	podMTU = 1500 - 50
 )
 
-var plugins = []string{cluster.Flannel, cluster.K3s, cluster.Cilium}
+var plugins = []string{cluster.Flannel, cluster.K3s, cluster.Cilium, cluster.Calico}
 
 // object is a JSON object.
 type object = map[string]any
@@ -32,7 +32,7 @@ type object = map[string]any
 func (c Config) hasPlugin() bool { return c.Plugin != "" }
 
 // hasFlannel reports whether the plugin is the program in e2e/plugin.
-func (c Config) hasFlannel() bool { return c.hasPlugin() && !c.hasCilium() }
+func (c Config) hasFlannel() bool { return c.Plugin == cluster.Flannel || c.Plugin == cluster.K3s }
 
 // preparePlugin builds flannel and writes its configuration.
 func (d *Driver) preparePlugin(ctx context.Context) (err error) {
@@ -73,8 +73,11 @@ func (d *Driver) startPlugins(ctx context.Context) error {
 		return nil
 	}
 	start := d.startFlannel
-	if d.config.hasCilium() {
+	switch d.config.Plugin {
+	case cluster.Cilium:
 		start = d.startCilium
+	case cluster.Calico:
+		start = d.startCalico
 	}
 	if err := start(ctx); err != nil {
 		return fmt.Errorf("plugin: %w", err)
@@ -106,8 +109,11 @@ func (d *Driver) startFlannel(context.Context) error {
 }
 
 func (d *Driver) awaitPlugin(ctx context.Context, n *node) error {
-	if d.config.hasCilium() {
+	switch d.config.Plugin {
+	case cluster.Cilium:
 		return d.awaitCilium(ctx, n)
+	case cluster.Calico:
+		return d.awaitReady(ctx, n.plugin, calicoReady)
 	}
 	return d.awaitReady(ctx, n.plugin, "http://"+pluginReady)
 }
@@ -123,11 +129,13 @@ func (d *Driver) useRealFrames(ctx context.Context, host string) error {
 
 // plugPod lets the CNI programs connect a pod. They find its network by the process of its server.
 func (d *Driver) plugPod(ctx context.Context, p *pod) error {
-	if !d.config.hasPlugin() {
+	switch d.config.Plugin {
+	case "":
 		return nil
-	}
-	if d.config.hasCilium() {
+	case cluster.Cilium:
 		return d.plugCiliumPod(ctx, p)
+	case cluster.Calico:
+		return d.plugCalicoPod(ctx, p)
 	}
 	config, err := json.Marshal(bridgeConfig(d.config.Families, p.node.index, p.Addresses))
 	if err != nil {
@@ -140,8 +148,11 @@ func (d *Driver) plugPod(ctx context.Context, p *pod) error {
 		"CNI_IFNAME="+topology.Interface, "sh", "-c", "exec $CNI_PATH/bridge >&2")
 }
 
-// containerID has at least five characters, which Cilium uses in the name of a device.
-func (p *pod) containerID() string { return fmt.Sprintf("CNI_CONTAINERID=%05d", p.number) }
+// containerID is unique in the cluster, because Calico stores a pod's addresses under it. Cilium uses its first five
+// characters in the name of a device.
+func (p *pod) containerID() string {
+	return fmt.Sprintf("CNI_CONTAINERID=%05d-%s", p.number, p.node.name)
+}
 
 // bridgeConfig returns what flannel's CNI program passes to the programs bridge and host-local on
 // node i. It also asks for the addresses of the lab's plan, so that a pod has them again after a boot.

@@ -30,6 +30,7 @@ type pod struct {
 	node    *node
 	number  int
 	service *service
+	plugged bool // a plugin has chosen its addresses
 }
 
 // addPod creates a pod's host and server, then its Pod object.
