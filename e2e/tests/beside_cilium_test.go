@@ -2,17 +2,13 @@ package tests
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io"
-	"maps"
 	"net/netip"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
@@ -26,23 +22,18 @@ import (
 
 // ciliumSite is a site of two nodes beside a real Cilium.
 type ciliumSite struct {
-	*site
+	*pluginSite
 	settings model.Cilium
-	// hasIPVS is false with --kernel host on some machines. All Services then have the forwarding mode ServiceProxy.
-	hasIPVS bool
 }
 
 // The steps share their pods, because an emulated guest needs long to connect one. The last two change the cluster for good.
 func TestCilium(t *testing.T) {
 	s, ctx := connect(t)
-	if hosts, err := s.Hosts(ctx); err != nil || !slices.ContainsFunc(hosts, func(host cluster.Host) bool { return host.Plugin == cluster.Cilium }) {
-		t.Skip("needs a lab with --plugin cilium: run make test-cilium")
-	}
+	requirePlugin(t, s, cluster.Cilium)
 	settings, err := kube.ReadCilium(ctx, s.Core)
 	must(t, err)
 	s.TemporaryPool(t, func(pool *v1alpha1.VIPPoolSpec) { pool.AllowServiceProxy = true })
-	_, noIPVS := s.Output(ctx, "n1", "test", "-e", "/proc/net/ip_vs")
-	c := &ciliumSite{site: newSite(t, s), settings: settings, hasIPVS: noIPVS == nil}
+	c := &ciliumSite{pluginSite: newPluginSite(t, s), settings: settings}
 	c.vips[masqueradeService], c.vips[localService] = c.expose(t, masqueradeService), c.expose(t, localService, onlyLocalPods)
 	if c.hasIPVS {
 		c.vips[transparentService] = c.expose(t, transparentService, annotate(viprequest.AnnotationForwarding, string(v1alpha1.ForwardTransparent)))
@@ -69,90 +60,11 @@ func TestCilium(t *testing.T) {
 	})
 }
 
-// expose creates a Service for the pods, and returns its addresses, whichever program balances them. The Service stays,
-// because Cilium loads all its programs again when an address leaves a node.
-func (c *ciliumSite) expose(t *testing.T, name string, changes ...func(*corev1.Service)) (addresses []netip.Addr) {
-	t.Helper()
-	ctx := withTimeout(t.Context(), t)
-	_, err := c.CreateService(ctx, siteService(name, changes...))
-	must(t, err)
-	must(t, scenario.Until(ctx, func() error {
-		service, err := c.Core.CoreV1().Services(scenario.Namespace).Get(ctx, name, metav1.GetOptions{})
-		if err != nil || len(service.Status.LoadBalancer.Ingress) < familyCount(t, c.Scenario) {
-			return errors.Join(err, fmt.Errorf("the Service %s does not have all its addresses", name))
-		}
-		addresses = model.Map(service.Status.LoadBalancer.Ingress, func(i corev1.LoadBalancerIngress) netip.Addr { return netip.MustParseAddr(i.IP) })
-		return nil
-	}))
-	return addresses
-}
-
 func (c *ciliumSite) requireIPVS(t *testing.T) {
 	t.Helper()
 	if !c.hasIPVS {
 		t.Skip("needs a kernel with ip_vs: run make test-cilium without --kernel host")
 	}
-}
-
-func (c *ciliumSite) allVIPs(ways ...string) (addresses []netip.Addr) {
-	for _, way := range ways {
-		addresses = append(addresses, c.vips[way]...)
-	}
-	return addresses
-}
-
-func (c *ciliumSite) ways() []string { return slices.Sorted(maps.Keys(c.vips)) }
-
-// waitForAnswers waits until a series of requests from each host to each address succeeds.
-func (c *ciliumSite) waitForAnswers(t *testing.T, hosts []string, addresses ...netip.Addr) {
-	t.Helper()
-	for _, addr := range addresses {
-		for _, host := range hosts {
-			ctx := withTimeout(t.Context(), t)
-			must(t, scenario.Until(ctx, func() error {
-				_, _, err := sendRequests(ctx, c.Scenario, host, addr, 8)
-				return err
-			}))
-		}
-	}
-}
-
-// waitForSource waits until all pods that answer "far" at a VIP see a source IP that passes a check.
-func (c *ciliumSite) waitForSource(ctx context.Context, t *testing.T, vip netip.Addr, isRight func(source netip.Addr) bool) {
-	t.Helper()
-	must(t, scenario.Until(ctx, func() error {
-		_, sources, err := sendRequests(ctx, c.Scenario, "far", vip, 16)
-		for source := range sources {
-			if addr, _ := netip.ParseAddr(source); !isRight(addr) {
-				err = errors.Join(err, fmt.Errorf("the pods behind %s see %q", vip, source))
-			}
-		}
-		return err
-	}))
-}
-
-func (c *ciliumSite) waitForClientIP(t *testing.T, ways ...string) {
-	t.Helper()
-	for _, vip := range c.allVIPs(ways...) {
-		far := c.HostAddress(t, "far", vip.Is4())
-		c.waitForSource(withTimeout(t.Context(), t), t, vip, func(source netip.Addr) bool { return source == far })
-	}
-}
-
-// expectSilence fails if a host gets an answer at one of the URLs.
-func (c *ciliumSite) expectSilence(t *testing.T, host string, urls ...string) {
-	t.Helper()
-	none := servedBy{}
-	for _, url := range urls {
-		none[url] = nil
-	}
-	must(t, checkServedBy(withTimeout(t.Context(), t), c.Scenario, host, none))
-}
-
-func (c *ciliumSite) runOn(t *testing.T, host, script string) {
-	t.Helper()
-	_, err := c.Output(withTimeout(t.Context(), t), host, "sh", "-ec", script)
-	must(t, err)
 }
 
 func (c *ciliumSite) wantAllClientsServed(t *testing.T) {
@@ -167,20 +79,6 @@ func (c *ciliumSite) wantAllClientsServed(t *testing.T) {
 		}
 		waitForTest(t, "default/"+way, passes)
 	}
-}
-
-var onlyFar = []string{"10.88.0.0/24", "fd88::/64"}
-
-func (c *ciliumSite) wantSourceRangesEnforced(t *testing.T) {
-	for _, way := range c.ways() {
-		setSourceRanges(t, c.Scenario, way, onlyFar)
-	}
-	wantServed(t, c.Scenario, "client", c.noPodServes())
-	c.waitForAnswers(t, []string{"far"}, c.allVIPs(c.ways()...)...)
-	for _, way := range c.ways() {
-		setSourceRanges(t, c.Scenario, way, nil)
-	}
-	c.waitForAnswers(t, []string{"client"}, c.allVIPs(c.ways()...)...)
 }
 
 // exposeAt creates a pool for some addresses, and a Service in it. The router sends the pool's packets to n1.
@@ -212,15 +110,7 @@ func (c *ciliumSite) wantNoNodePortsAtVIPs(t *testing.T) {
 		}, "198.51.100.10/32", "fd51::10/128")...)
 	}
 	c.waitForAnswers(t, []string{"far"}, vips...)
-
-	var closed []string
-	for _, vip := range vips {
-		open := c.nodePort(t, masqueradeService, "n1", vip)
-		wantServed(t, c.Scenario, "far", servedBy{open: c.podsBehind(masqueradeService, "n1")})
-		port := netip.MustParseAddrPort(strings.Trim(strings.TrimPrefix(open, "http:"), "/")).Port()
-		closed = append(closed, scenario.URL(vip, int(port)))
-	}
-	c.expectSilence(t, "far", closed...)
+	c.expectSilence(t, "far", c.nodePortsAt(t, masqueradeService, vips)...)
 }
 
 // Cilium prefers the lowest address of a device, and a public one, as the source of the connections that it forwards or masquerades.
@@ -238,34 +128,6 @@ func (c *ciliumSite) wantLowVIPHarmless(t *testing.T) {
 		c.waitForSource(withTimeout(t.Context(), t), t, vip, isNoVIP)
 	}
 	c.keepConnections(t, others, func() { moving.moveTo(t, "n2") })
-}
-
-// keepScript opens connections to each address, prints a line, and uses each connection again after a line of input.
-const keepScript = `set -e
-for address; do for _ in 1 2 3 4 5 6; do exec {fd}<>/dev/tcp/$address/9001; read -r -t 60 -u $fd; all+=($fd); done; done
-echo open; read -r
-for fd in "${all[@]}"; do echo >&$fd; read -r -t 60 -u $fd; done`
-
-// keepConnections fails unless open connections to some VIPs survive an action.
-func (c *ciliumSite) keepConnections(t *testing.T, vips []netip.Addr, action func()) {
-	t.Helper()
-	input, proceed := io.Pipe()
-	opened, output := io.Pipe()
-	var errs strings.Builder
-	result := make(chan error, 1)
-	go func() {
-		command := append([]string{"bash", "-c", keepScript, "-"}, model.Map(vips, netip.Addr.String)...)
-		result <- c.Exec(t.Context(), "far", cluster.Stdio{In: input, Out: output, Err: &errs}, command...)
-		_, _ = output.Close(), input.Close()
-	}()
-	if _, err := fmt.Fscanln(opened, new(string)); err == nil {
-		action()
-		_, _ = fmt.Fprintln(proceed)
-	}
-	_ = proceed.Close()
-	if err := <-result; err != nil {
-		t.Errorf("connections to %v break: %v: %s", vips, err, &errs)
-	}
 }
 
 func (c *ciliumSite) wantMoveToKeepConnections(t *testing.T) {
