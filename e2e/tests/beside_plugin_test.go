@@ -64,7 +64,8 @@ func newSite(t *testing.T, s *scenario.Scenario, ways ...string) *site {
 	for _, node := range nodes {
 		_, err := s.AddPod(t.Context(), cluster.Pod{
 			Name: sitePod(node), Namespace: scenario.Namespace, Node: node,
-			Labels: map[string]string{"app": "site"}, Listen: []string{"http:8080", "chargen:9000", "tcp:9001"},
+			Labels: map[string]string{"app": "site"},
+			Listen: []string{"http:8080", "chargen:9000", "tcp:9001", "udp:9001", "udp:9002", "udp:9003"},
 		})
 		must(t, err)
 		t.Cleanup(func() { must(t, s.DeletePod(context.Background(), sitePod(node))) })
