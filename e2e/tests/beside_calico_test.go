@@ -359,7 +359,7 @@ func (c *calicoSite) wantFailover(t *testing.T) {
 	c.wantNoLoss(t, []string{"far", visitors[1]}, vips)
 }
 
-// The speaker starts beside calico-node, so its node has no routes to pods at first. The client uses only UDP, because a new
+// Beside kube-proxy, the speaker may start before Calico has added the routes to pods. The client uses only UDP, because a new
 // route may take a TCP connection from its node.
 func (c *calicoSite) wantBootHarmless(t *testing.T) {
 	urls := datagramURLs(c.allVIPs(c.ways()...))

@@ -131,6 +131,22 @@ func (d *Driver) startCalico(ctx context.Context) error {
 	return nil
 }
 
+// startBeforeSpeaker starts Calico and kube-proxy on a node that boots, and waits until the node serves Services. An installed
+// speaker needs the Service kubernetes, so it cannot act earlier. The lab's speakers connect to the API server directly.
+func (d *Driver) startBeforeSpeaker(ctx context.Context, n *node) error {
+	if !d.config.hasCalico() {
+		return nil
+	}
+	if err := n.plugin.run(); err != nil {
+		return err
+	}
+	i := slices.IndexFunc(n.services, func(s *service) bool { return s.name == proxyOf(n.name) })
+	if i < 0 {
+		return d.awaitPlugin(ctx, n)
+	}
+	return errors.Join(n.services[i].run(), d.awaitProxy(ctx, n, n.services[i]))
+}
+
 // restartCalico replaces calico-node as a rollout does. Its hook marks the node's network as unavailable, and its next
 // start detects the node's addresses again.
 func (d *Driver) restartCalico(ctx context.Context, n *node) error {

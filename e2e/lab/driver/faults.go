@@ -251,7 +251,7 @@ func (d *Driver) powerOn(ctx context.Context, n *node) error {
 	d.mu.Lock()
 	n.off, n.booting = false, false
 	d.mu.Unlock()
-	err := errors.Join(d.updateRoutes(ctx), d.replaceSpeakerPod(ctx, n), start(n.services))
+	err := errors.Join(d.updateRoutes(ctx), d.replaceSpeakerPod(ctx, n), d.startBeforeSpeaker(ctx, n), start(n.services))
 	if n.plugin != nil {
 		err = errors.Join(err, d.awaitPlugin(ctx, n))
 	}
