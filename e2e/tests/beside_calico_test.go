@@ -288,10 +288,19 @@ func (c *calicoSite) admit(t *testing.T, others ...netip.Addr) {
 	wantServed(t, c.Scenario, "client", closed)
 }
 
+// expectDenied fails if a host gets an answer at a VIP, by TCP or UDP. The host uses other source ports than in the steps that
+// allow it, because a datagram with an earlier port would continue that flow, and a policy judges only new flows.
+func (c *calicoSite) expectDenied(t *testing.T, host string, vips []netip.Addr) {
+	t.Helper()
+	c.runOn(t, host, "echo 10000 29999 >/proc/sys/net/ipv4/ip_local_port_range")
+	defer c.runOn(t, host, "echo 32768 60999 >/proc/sys/net/ipv4/ip_local_port_range")
+	c.expectSilence(t, host, tcpAndUDP(vips)...)
+}
+
 func (c *calicoSite) wantOnlyOneClientAdmitted(t *testing.T) {
 	c.admit(t)
 	for _, host := range append([]string{"client"}, visitors...) {
-		c.expectSilence(t, host, tcpAndUDP(c.allVIPs(c.ways()...))...)
+		c.expectDenied(t, host, c.allVIPs(c.ways()...))
 	}
 	c.wantNoLoss(t, []string{"far"}, c.allVIPs(c.waysWithClientIP()...))
 }
@@ -318,7 +327,7 @@ func (c *calicoSite) wantNodesAdmitted(t *testing.T) {
 
 	c.admit(t, admitted...)
 	c.wantNoLoss(t, append([]string{"far"}, visitors...), c.allVIPs(c.ways()...))
-	c.expectSilence(t, "client", tcpAndUDP(c.allVIPs(c.waysWithClientIP()...))...)
+	c.expectDenied(t, "client", c.allVIPs(c.waysWithClientIP()...))
 }
 
 // With ServiceProxy, a move may reset connections.
