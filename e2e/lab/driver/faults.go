@@ -65,6 +65,7 @@ func (d *Driver) nodeFault(ctx context.Context, kind cluster.FaultKind, target s
 		cluster.StopKubeProxy:    onProxy((*service).terminate),
 		cluster.StartKubeProxy:   onProxy((*service).run),
 		cluster.RestartCilium:    d.restartCilium,
+		cluster.RestartCalico:    d.restartCalico,
 		cluster.PowerOff:         d.powerOff,
 		cluster.PowerOn:          d.powerOn,
 		cluster.Boot:             d.boot,
@@ -250,7 +251,7 @@ func (d *Driver) powerOn(ctx context.Context, n *node) error {
 	d.mu.Lock()
 	n.off, n.booting = false, false
 	d.mu.Unlock()
-	err := errors.Join(d.updateRoutes(ctx), d.replaceSpeakerPod(ctx, n), start(n.services))
+	err := errors.Join(d.updateRoutes(ctx), d.replaceSpeakerPod(ctx, n), d.startBeforeSpeaker(ctx, n), start(n.services))
 	if n.plugin != nil {
 		err = errors.Join(err, d.awaitPlugin(ctx, n))
 	}
@@ -260,7 +261,7 @@ func (d *Driver) powerOn(ctx context.Context, n *node) error {
 			continue
 		}
 		err = errors.Join(err, p.service.run(), d.plugPod(ctx, p))
-		if d.config.hasCilium() { // it chooses new addresses
+		if d.config.pluginHasIPAM() {
 			err = errors.Join(err, d.writePodStatus(ctx, p))
 		}
 	}
