@@ -135,7 +135,7 @@ func (v *ciliumView) mayUnlist(vip indexedBinding) bool {
 // dummiesMustBeDown reports whether the dummy devices must be down, so that other programs skip their addresses.
 func (k *Kernel) dummiesMustBeDown() bool {
 	forms := k.wantedForms.Load()
-	return k.cilium.Load().isPresent || forms != nil && forms.Unlisted
+	return k.cilium.Load().isPresent || (forms != nil && forms.Unlisted)
 }
 
 // splitUnbound separates the VIPs that get an address from those that do not.

@@ -164,7 +164,8 @@ func (k *Kernel) listUnbound(index int) (vips []netip.Addr, err error) {
 		to, _ := prefixOf(route.Dst)
 		// The kernel lists an expired IPv6 route until its garbage collection.
 		isLive := route.CacheInfo != nil && route.CacheInfo.Expires > 0
-		if unboundAnchor == addrOf(route.Src) && route.Type == unix.RTN_UNICAST || route.Type == unix.RTN_ANYCAST && isLive {
+		isPeer := unboundAnchor == addrOf(route.Src) && route.Type == unix.RTN_UNICAST
+		if isPeer || (route.Type == unix.RTN_ANYCAST && isLive) {
 			vips = append(vips, to.Addr())
 		}
 	}
