@@ -229,7 +229,8 @@ func (c *calicoSite) checkNoLoss(ctx context.Context, hosts []string, vips []net
 			return err
 		}
 		summaries, err := probe.Wait(ctx)
-		if err = errors.Join(err, checkAllAnswered(summaries, len(urls))); err != nil {
+		err = errors.Join(err, checkAllAnswered(summaries, len(urls)))
+		if err != nil {
 			lost = errors.Join(lost, fmt.Errorf("from %s: %w", host, err))
 		}
 	}
@@ -380,7 +381,8 @@ func (c *calicoSite) wantBootHarmless(t *testing.T) {
 		c.WaitForAnswer(t, visitors[1], c.HostAddress(t, sitePod("n1"), vip.Is4()), 8080)
 	}
 	summaries, err := probe.Stop()
-	if err = errors.Join(err, checkAllAnswered(summaries, len(urls))); err != nil {
+	err = errors.Join(err, checkAllAnswered(summaries, len(urls)))
+	if err != nil {
 		t.Errorf("during the boot: %v\n%+v", err, summaries)
 	}
 

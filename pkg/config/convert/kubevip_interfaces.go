@@ -60,8 +60,8 @@ func (q interfaceRequest) isMetBy(allowed []string, choose InterfaceChooser) boo
 }
 
 // KeepServiceInterfaces changes kube-vip's pools so that each address stays on the interface that its Service specifies,
-// and returns a note for each change. If the subnets lead the nodes to that interface, it is enough to list it in the
-// pool, which also serves later Services. Otherwise the address moves to a pool that has only this interface.
+// and returns a note for each change. If the nodes have the address's subnet on that interface, the interface is added
+// to the pool, so that later Services can use it too. Otherwise the address moves to a pool that has only this interface.
 func (r *Result) KeepServiceInterfaces(used []ServiceAddress, choose InterfaceChooser) []string {
 	requests, notes := r.interfaceRequests(used)
 	for _, q := range requests {

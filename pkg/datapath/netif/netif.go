@@ -2,9 +2,9 @@
 // the devices, routes and routing rules for DSR, tunnel decapsulation, BGP and the policy loop, which is a veth pair
 // that makes NetworkPolicies apply to connections to this node's pods.
 //
-// The package owns the /32 and /128 addresses that the caller owns, the other forms of these VIPs (forms.go),
-// their neighbour entries, and Fairlead's own
-// devices with their addresses, routes and routing rules. The package touches no other address, no other route,
+// The package owns the /32 and /128 addresses that the caller owns, the other forms of these VIPs (forms.go), their
+// neighbour entries, and Fairlead's own devices with their addresses, routes and routing rules.
+// The package touches no other address, no other route,
 // and no neighbour entry of other addresses. The package also brings tunnel devices up and down again, and
 // changes no other device.
 //

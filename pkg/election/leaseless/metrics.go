@@ -21,7 +21,8 @@ func NewMetrics(registry prometheus.Registerer) *Metrics {
 		hosts: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "fairlead_lb_hosts",
 			Help: "Number of other hosts in the configuration file by state: heard (heartbeats arrive in both directions), deaf (the " +
-				"other host does not receive this host's heartbeats) or silent (no heartbeats arrive).",
+				"other host does not receive this host's heartbeats) or silent (no heartbeats arrive). " +
+				"A host that no Layer 2 VIP lists counts only after its first heartbeat.",
 		}, []string{"state"}),
 		files: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "fairlead_lb_other_files",
