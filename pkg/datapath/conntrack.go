@@ -1,6 +1,7 @@
 package datapath
 
 import (
+	"net/netip"
 	"slices"
 
 	"github.com/fairlead/fairlead/pkg/model"
@@ -59,6 +60,14 @@ func (s *applyStep) queueDeadBackendFlush() {
 			}
 		}
 	}
+}
+
+// inheritEgress records the pods to which the previous speaker has given a VIP as source IP. If the VIP has moved since, the
+// replies to their UDP flows go to another node until queueEgressFlush has noticed the change.
+func (s *applyStep) inheritEgress(pods []netip.Addr) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.egressSNATs = model.Map(pods, func(pod netip.Addr) model.Egress { return model.Egress{Pod: pod} })
 }
 
 // queueEgressFlush queues the pods whose egress SNAT has changed in the nftables table, so that FlushLocalConnections

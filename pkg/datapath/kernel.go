@@ -59,7 +59,7 @@ type Table interface {
 	Verify(context.Context, model.NodeState) (bool, error)
 	RecordTakeovers(from map[netip.Addr][]netip.Addr) error
 	Flush(model.StaleFlows) error
-	HasEgress(pod netip.Addr) (bool, error)
+	EgressPods() ([]netip.Addr, error)
 	HostPorts(probes []model.Frontend) ([]model.Frontend, error)
 	FirewallUsesConntrack() (bool, error)
 	NATedFrontends(model.Shared) (map[netip.AddrPort]bool, error)

@@ -191,6 +191,12 @@ func (s *applyStep) readOwnedAndSetSysctls(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("read which marks are ours: %w", err)
 		}
+		pods, err := s.kernel.Table.EgressPods()
+		if err != nil {
+			return fmt.Errorf("read which pods have egress: %w", err)
+		}
+
+		s.inheritEgress(pods)
 		s.ownedVIPs = model.Closed(owned...)
 		s.ownedMarks = newMarkSet(used...)
 	}

@@ -243,7 +243,8 @@ func (e *podIPReuseDetector) update(kernel datapath.Kernel, readyByPodIP map[net
 		// nftables already has an egress rule for the address. That rule survives a restart of the speaker. It does not
 		// survive a reboot, after which the address may belong to another pod.
 		case before == nil && !ready:
-			pod.stillOwnsAddress, _ = kernel.Table.HasEgress(addr)
+			withEgress, _ := kernel.Table.EgressPods()
+			pod.stillOwnsAddress = model.Has(withEgress, addr)
 		case !known || becameReady:
 			pod = podAddressOwnership{stillOwnsAddress: true}
 		}

@@ -47,12 +47,20 @@ func appendEgress(elements []setElement, s model.Shared) []setElement {
 	return elements
 }
 
-// HasEgress reports whether the table in the kernel SNATs a pod's outgoing connections to a VIP. It may run at the same
-// time as the other methods.
-func (t *Table) HasEgress(pod netip.Addr) (bool, error) {
-	e := addressElement(pod, egressPods4, egressPods6)
-	found, err := t.io.contains(e.setName, e.key())
-	return found, t.wrapError("read", err)
+// EgressPods returns the pods whose outgoing connections the table in the kernel SNATs to a VIP, sorted. It may run at the
+// same time as the other methods.
+func (t *Table) EgressPods() ([]netip.Addr, error) {
+	found, err := t.ownedElements(egressPods4, egressPods6)
+	return egressPodsOf(found), err
+}
+
+func egressPodsOf(elements []setElement) (pods []netip.Addr) {
+	for _, e := range elements {
+		if e.setName == egressPods4 || e.setName == egressPods6 {
+			pods = append(pods, e.addr)
+		}
+	}
+	return model.Sorted(pods, netip.Addr.Compare)
 }
 
 // matchRestartableFlows matches the flows from the given pods that can safely start over with a new source IP. It excludes

@@ -216,11 +216,11 @@ func (f *Fake) HostPorts(probes []model.Frontend) ([]model.Frontend, error) {
 	return found, nil
 }
 
-// HasEgress behaves like Table.HasEgress.
-func (f *Fake) HasEgress(pod netip.Addr) (bool, error) {
+// EgressPods behaves like Table.EgressPods.
+func (f *Fake) EgressPods() ([]netip.Addr, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.exists && slices.Contains(f.elements, addressElement(pod, egressPods4, egressPods6)), nil
+	return egressPodsOf(f.elements), nil
 }
 
 // Flush deletes nothing. It records which flows it was asked to delete, and the method Flushed returns them.

@@ -2,8 +2,10 @@ package nftables
 
 import (
 	"fmt"
+	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -42,6 +44,21 @@ func TestKernelTableTellsWhichFrontendsAreOpen(t *testing.T) {
 			if open, err := table.IsOpen(frontend); open != want || err != nil {
 				t.Errorf("%s: open %v, want %v; error %v", frontend.Name(), open, want, err)
 			}
+		}
+	}
+}
+
+func TestKernelTableTellsWhichPodsHaveEgress(t *testing.T) {
+	table, _ := realTable(t)
+	if pods, err := table.EgressPods(); len(pods) > 0 || err != nil {
+		t.Errorf("without a table the pods are %v; error %v", pods, err)
+	}
+
+	for _, state := range []model.NodeState{example, stateWithAllRules()} {
+		mustSync(t, table, state)
+		want := model.Map(state.Egress, func(e model.Egress) netip.Addr { return e.Pod })
+		if pods, err := table.EgressPods(); !slices.Equal(pods, want) || err != nil {
+			t.Errorf("the pods are %v, want %v; error %v", pods, want, err)
 		}
 	}
 }

@@ -149,8 +149,8 @@ func (p connectivityKernel) CheckOpen(frontend model.Frontend) error {
 }
 
 func (p connectivityKernel) HasEgress(pod netip.Addr) bool {
-	found, _ := p.table.HasEgress(pod) // the test's step "tables" reports the error if nftables cannot be read
-	return found
+	pods, _ := p.table.EgressPods() // the test's step "tables" reports the error if nftables cannot be read
+	return model.Has(pods, pod)
 }
 
 // lacksAddress reports whether addr is not configured on this host, by trying to bind a socket to it.
