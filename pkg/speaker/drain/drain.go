@@ -23,6 +23,7 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/datapath"
+	"github.com/fairlead/fairlead/pkg/datapath/healthcheck"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/model/tick"
 	"github.com/fairlead/fairlead/pkg/plan"
@@ -73,10 +74,9 @@ type backendState struct {
 	drained             bool
 	podPhase            plan.PodListingState
 	proxyProtocol       model.ProxyProtocol // the PROXY protocol version that the backend expects
-	failedProbes        int                 // consecutive TCP probes that the pod did not answer
+	presence            healthcheck.Presence
 	// refusalLimit is how long a pod on the host network may refuse the probes, or 0 for a pod with its own address.
-	refusalLimit  time.Duration
-	refusingSince time.Time
+	refusalLimit time.Duration
 }
 
 // Recorder records Kubernetes events, like client-go's record.EventRecorder.

@@ -2,12 +2,10 @@ package drain
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"net/netip"
 	"slices"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/fairlead/fairlead/pkg/datapath/healthcheck"
@@ -38,24 +36,11 @@ func connectToPod(ctx context.Context, pod model.Target) error {
 	return healthcheck.Once(ctx, pod)
 }
 
-// recordProbe records the result of a probe, and reports whether the pod is gone. A refused connection shows that the
-// pod is alive, because many servers close their listening socket before their established connections end. But a node
-// refuses connections forever, so a pod on the host network is gone once refusalLimit has passed.
+// recordProbe records the result of a probe, and reports whether the pod is gone. A node refuses connections forever, so a pod
+// on the host network is gone once refusalLimit has passed.
 func (b *backendState) recordProbe(err error) (gone bool) {
-	switch {
-	case err == nil:
-		b.failedProbes = 0
-		b.refusingSince = time.Time{}
-		return false
-	case errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ECONNRESET):
-		b.failedProbes = 0
-		if b.refusingSince.IsZero() {
-			b.refusingSince = time.Now()
-		}
-		return b.refusalLimit > 0 && time.Since(b.refusingSince) >= b.refusalLimit
-	}
-	b.failedProbes++
-	return b.failedProbes >= failedProbesUntilDead
+	b.presence.Record(err)
+	return b.presence.HasFailed(failedProbesUntilDead) || (b.refusalLimit > 0 && b.presence.HasRefusedFor(b.refusalLimit))
 }
 
 // RunPodProbes periodically checks whether the unlisted, draining pods are still alive, until the context is canceled.
