@@ -4,11 +4,9 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"net/netip"
 	"slices"
 	"sync"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/klog/v2"
@@ -35,28 +33,15 @@ type moves struct {
 	handovers *handover.Tracker
 	tickles   *clientReconnectNotifier
 	reboot    rebootState
-	// arrivedVIPs has the names of the VIPs whose connections have recently moved here from another node.
-	arrivedVIPs map[string]bool
-	// failedHolders is plan.Snapshot.FailedHolders.
+	// arrivedVIPs and failedHolders are the fields Arriving and FailedHolders of plan.Snapshot.
+	arrivedVIPs   map[string]bool
 	failedHolders map[string]plan.FailedHolder
-	// departures has the VIPs that are leaving this node, or have just left it, until their new holder is known.
-	departures map[netip.Addr]departure
 	// isStopping is true once a stopping speaker transfers its VIPs.
 	isStopping bool
 }
 
-// departure says on which interface a VIP was last bound, and when.
-type departure struct {
-	link string
-	at   time.Time
-}
-
-// successorKnownWithin is how long after the removal of a VIP its handover may still start. A node without a carrier removes
-// the VIP before it transfers it.
-const successorKnownWithin = 2 * time.Second
-
 func newMoves(s *shared, v *view, path *datapath.Datapath, drains *drain.Tracker) *moves {
-	m := &moves{shared: s, view: v, datapath: path, departures: map[netip.Addr]departure{}}
+	m := &moves{shared: s, view: v, datapath: path}
 	m.tickles = newClientReconnectNotifier(s.config, s.newLocator(), drains, s.timeLeftToAnnounceVIPs, s.notify)
 	m.handovers = m.newHandoverTracker()
 	if m.tickles != nil {
@@ -71,7 +56,7 @@ func (m *moves) newHandoverTracker() *handover.Tracker {
 		Kernel: m.config.Kernel.Handover, Notify: m.notify, Ended: m.reportHandoverReset,
 		ReachesHolder: func(vip netip.Addr) bool { return m.config.Elector.ActingHolder(viprequest.VIPName(vip)).Reachable },
 		Prompt:        func(string, []model.Connection) {}, Lost: func(...*model.VIP) {}, Remind: func(...*model.VIP) {},
-		HeardWithin: m.newLocator().HeardWithin, CheckBackend: m.config.ProbeBackend, FailoverTimeout: m.config.FailoverTimeout,
+		HeardWithin: m.newLocator().HeardWithin, CheckBackend: m.config.ProbeBackend,
 	}
 	if config.CheckBackend == nil {
 		config.CheckBackend = healthcheck.Once
@@ -99,23 +84,6 @@ func (m *moves) start(ctx context.Context, work *sync.WaitGroup) {
 	runEach(ctx, work, m.handovers.Run)
 }
 
-// recordArrivals records for each VIP when this node started to receive connections that another node handled
-// before. That happens when this node takes a VIP over, or when the set of nodes that announce a BGP VIP changes. The
-// VIPs for which it happened within the last plan.ArrivalPeriod are also stored in m.arrivedVIPs.
-func (m *moves) recordArrivals(p *pass) {
-	m.arrivedVIPs = map[string]bool{}
-	for was, r := range m.table.oldAndNewRows() {
-		takesOver := r.heldByThisNode && !was.heldByThisNode
-		getsOtherFlows := r.bgpRoute.Served && (!was.bgpRoute.Served || r.candidateNodes != was.candidateNodes)
-		if was != noRow && (takesOver || getsOtherFlows) {
-			r.movedHereAt = p.now
-		}
-		if !r.movedHereAt.IsZero() && p.now.Sub(r.movedHereAt) < plan.ArrivalPeriod {
-			m.arrivedVIPs[r.vip.Name] = true
-		}
-	}
-}
-
 // planHandovers starts the handovers of the VIPs that are moving, and adds all handovers to the desired state.
 func (m *moves) planHandovers(ctx context.Context, p *pass) {
 	if m.config.Kernel.Handover == nil || m.config.LastMoves == nil {
@@ -132,14 +100,13 @@ func (m *moves) planHandovers(ctx context.Context, p *pass) {
 			return handoverPeer(speakers.Find(nodeByAddress()[addr]), addr)
 		}),
 	}
-	m.addMovingVIPs(&view, p)
+	m.addMovingVIPs(&view, speakers)
 
-	if obstacle := m.handoverObstacle(); obstacle != nil && len(view.From)+len(view.To) > 0 {
-		if len(view.From) > 0 {
+	if obstacle := m.handoverObstacle(); obstacle != nil && len(view.Arrivals)+len(view.Departures) > 0 {
+		if len(view.Arrivals) > 0 {
 			klog.FromContext(ctx).Error(obstacle, "The open connections of VIPs that move to this node are reset")
 		}
-		view.From = nil
-		view.To = nil
+		view.Arrivals, view.Departures = nil, nil
 	}
 	state.Handovers = m.handovers.Update(view)
 }
@@ -153,57 +120,37 @@ func (m *moves) handoverObstacle() error {
 }
 
 // addMovingVIPs adds the VIPs that are leaving this node or have just arrived to a view.
-func (m *moves) addMovingVIPs(view *handover.View, p *pass) {
+func (m *moves) addMovingVIPs(view *handover.View, peers election.PeerStatuses) {
 	view.Leaving = map[netip.Addr]bool{}
-	view.From = map[netip.Addr]netip.Addr{}
-	view.To = map[netip.Addr]netip.Addr{}
-	view.FailedOver = map[netip.Addr]bool{}
-	maps.DeleteFunc(m.departures, func(_ netip.Addr, d departure) bool { return p.now.Sub(d.at) > successorKnownWithin })
-
-	var moving []*vipStateRow
 	for was, r := range m.table.oldAndNewRows() {
 		if r.mayBeLeavingThisNode {
 			view.Leaving[r.addr] = true
 		}
-		if was.boundInterface != "" && !r.staysOnThisNode() {
-			m.departures[r.addr] = departure{link: was.boundInterface, at: p.now}
-		}
-		leaves := !r.staysOnThisNode() && m.departures[r.addr].link != "" && !m.isStopping
-		arrives := r.staysOnThisNode() && !was.staysOnThisNode()
-		if (leaves || arrives) && !r.vip.Spec.ByBGP() {
-			moving = append(moving, r)
-		}
-	}
-	if len(moving) == 0 {
-		return
-	}
 
-	for i, last := range m.config.LastMoves(model.Map(moving, func(r *vipStateRow) string { return r.vip.Name })...) {
-		switch r := moving[i]; {
-		case !r.staysOnThisNode() && last.From == m.config.Node:
-			m.addNewHolder(view, r, p.status.Peers.Find(last.To), last.IsFailover)
-		case r.staysOnThisNode() && last.To == m.config.Node:
-			m.addOldHolder(view, r, p.status.Peers.Find(last.From), last.IsFailover)
+		holders := r.move.holders
+		switch {
+		case r.vip.Spec.ByBGP():
+		case r.isDeparting() && holders.From == m.config.Node && !m.isStopping:
+			m.addDeparture(view, r, peers.Find(holders.To))
+		case vipStateChange{was, r}.settles() && holders.To == m.config.Node:
+			m.addArrival(view, r, peers.Find(holders.From))
 		}
 	}
 }
 
-// addNewHolder adds the node to which a VIP is moving. A transfer counts as a failover if the VIP has already left this node.
-func (m *moves) addNewHolder(view *handover.View, r *vipStateRow, peer election.PeerStatus, isFailover bool) {
-	if addr, found := m.handoverAddress(peer, r.addr, m.departures[r.addr].link); found && hasCarrier(peer.Info(), addr) {
-		view.To[r.addr] = addr
-		view.FailedOver[r.addr] = isFailover || !r.heldByThisNode
-	}
-	if !r.heldByThisNode {
-		delete(m.departures, r.addr)
+// addDeparture adds a VIP that moves to a peer. A transfer counts as a failover if the VIP has already left this node.
+func (m *moves) addDeparture(view *handover.View, r *vipStateRow, peer election.PeerStatus) {
+	if addr, found := m.handoverAddress(peer, r.addr, r.move.link); found && hasCarrier(peer.Info(), addr) {
+		isFailover := r.move.holders.IsFailover || !r.heldByThisNode
+		view.Departures = append(view.Departures, handover.Move{VIP: r.addr, Peer: addr, IsFailover: isFailover})
 	}
 }
 
-// addOldHolder adds the node from which a VIP has arrived. A transfer counts as a failover if that node has no carrier.
-func (m *moves) addOldHolder(view *handover.View, r *vipStateRow, peer election.PeerStatus, isFailover bool) {
+// addArrival adds a VIP that has come from a peer. A transfer counts as a failover if that node has no carrier.
+func (m *moves) addArrival(view *handover.View, r *vipStateRow, peer election.PeerStatus) {
 	if addr, found := m.handoverAddress(peer, r.addr, r.planOrEmpty().Interface()); found {
-		view.From[r.addr] = addr
-		view.FailedOver[r.addr] = isFailover || !hasCarrier(peer.LiveInfo(), addr)
+		isFailover := r.move.holders.IsFailover || !hasCarrier(peer.LiveInfo(), addr)
+		view.Arrivals = append(view.Arrivals, handover.Move{VIP: r.addr, Peer: addr, IsFailover: isFailover, Absence: r.move.absence})
 	}
 }
 
@@ -222,9 +169,6 @@ func (m *moves) handoverAddress(peer election.PeerStatus, vip netip.Addr, linkNa
 	}
 	return netip.Addr{}, false
 }
-
-// staysOnThisNode reports whether this node holds the VIP, and the VIP is not leaving.
-func (r *vipStateRow) staysOnThisNode() bool { return r.heldByThisNode && !r.mayBeLeavingThisNode }
 
 // beforeApply records which VIPs are moving to other nodes, and returns the state to write to the kernel.
 func (m *moves) beforeApply(p *pass) model.NodeState {
@@ -286,10 +230,7 @@ func hasCarrier(info *leasefmt.Info, addr netip.Addr) bool {
 
 func handoverPeer(peer election.PeerStatus, addr netip.Addr) handover.Peer {
 	info := peer.LiveInfo()
-	return handover.Peer{
-		Node: peer.Node, Alive: peer.Alive, Failed: peer.LostVIPs, Report: info.Handovers, OnLink: hasCarrier(info, addr),
-		Heard: peer.Heard, AwayFor: peer.AwayFor,
-	}
+	return handover.Peer{Node: peer.Node, Alive: peer.Alive, Failed: peer.LostVIPs, Report: info.Handovers, OnLink: hasCarrier(info, addr)}
 }
 
 func nodesByAddress(peers election.PeerStatuses) map[netip.Addr]string {

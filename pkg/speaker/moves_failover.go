@@ -7,7 +7,6 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/datapath/handover"
-	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/plan"
 	"github.com/fairlead/fairlead/pkg/plan/vipinfo"
 )
@@ -21,72 +20,64 @@ const recoversWithin = 1500 * time.Millisecond
 
 // failover is the takeover of a VIP from a failed node that may have backends. pkg/plan/failed_holder.go has the effects.
 type failover struct {
-	from string
-	// returnBy is that node's deadline to return. isAway is true until its speaker is heard again.
-	returnBy time.Time
-	isAway   bool
+	handover.Absence
+	// overdueAt is when that node's backends count as lost. isAway is true until its speaker is heard again.
+	overdueAt time.Time
+	isAway    bool
 	// waits is false if the VIP exceeds maxBackendsToAwait.
 	waits bool
 }
 
-// followFailedHolders updates the column `failover` and m.failedHolders. It runs after recordArrivals.
-func (m *moves) followFailedHolders(p *pass) {
-	m.failedHolders = map[string]plan.FailedHolder{}
-	m.startFailovers(p)
+// followArrivals tells the planner which VIPs have recently arrived, and from which failed holders. It fills the column `failover`.
+func (m *moves) followArrivals(p *pass) {
+	m.arrivedVIPs, m.failedHolders = map[string]bool{}, map[string]plan.FailedHolder{}
+	awaitedBackends := 0
 	for was, r := range m.table.oldAndNewRows() {
-		if r.failover.from == "" {
-			continue
+		isArriving := r.move.isArriving(p.now)
+		if isArriving {
+			m.arrivedVIPs[r.vip.Name] = true
 		}
-		if !r.heldByThisNode || !m.arrivedVIPs[r.vip.Name] {
+
+		switch {
+		case !isArriving || !r.heldByThisNode:
 			r.failover = failover{}
-			continue
+		case vipStateChange{was, r}.takesOver() && m.awaitsBackendsOfOldHolder(r):
+			a, backends := r.move.absence, awaitedBackends+r.planOrEmpty().Backends.All
+			r.failover = failover{Absence: a, overdueAt: cmp.Or(a.ReturnBy, p.now.Add(recoversWithin)), isAway: a.IsSilent()}
+			if backends <= maxBackendsToAwait {
+				r.failover.waits, awaitedBackends = true, backends
+			}
 		}
-
-		age, isNew := p.now.Sub(r.movedHereAt), was.failover.from == ""
-		if r.failover.isAway && p.status.Peers.Find(r.failover.from).HeardWithin(age) {
-			r.failover.isAway = false
-			r.failover.returnBy = p.now.Add(max(recoversWithin, r.failover.returnBy.Sub(p.now)))
+		if r.failover.Node != "" {
+			m.followFailedHolder(p, r, was.failover.Node == "")
 		}
-
-		// A node is not reported as silent in the first reconcile, so that needless IPVS changes do not delay the gratuitous ARP.
-		if isOverdue := !p.now.Before(r.failover.returnBy); r.failover.waits || isOverdue {
-			m.failedHolders[r.vip.Name] = plan.FailedHolder{Node: r.failover.from, IsSilent: r.failover.isAway && !isNew, IsOverdue: isOverdue}
-		}
-		if isNew {
-			p.requeueAfter(time.Millisecond)
-		}
-		p.requeueAfter(r.failover.returnBy.Sub(p.now))
-		p.requeueAfter(plan.ArrivalPeriod - age)
 	}
 }
 
-// startFailovers fills the column for the VIPs that this node has just taken from a failed node.
-func (m *moves) startFailovers(p *pass) {
-	var taken []*vipStateRow
-	for was, r := range m.table.oldAndNewRows() {
-		if r.heldByThisNode && !was.heldByThisNode && schedulesMovedConnections(r.vip) {
-			taken = append(taken, r)
-		}
-	}
-	if len(taken) == 0 || m.config.LastMoves == nil {
-		return
+// awaitsBackendsOfOldHolder reports whether the connections of a VIP that has just arrived may wait for the old holder's backends.
+// Unlike for a handover, a transfer from a node without a carrier does not count as a failover.
+func (m *moves) awaitsBackendsOfOldHolder(r *vipStateRow) bool {
+	isFailover := r.move.holders.IsFailover && r.move.holders.To == m.config.Node
+	return isFailover && !r.move.absence.IsTooLong() && schedulesMovedConnections(r.vip)
+}
+
+func (m *moves) followFailedHolder(p *pass, r *vipStateRow, isNew bool) {
+	f := &r.failover
+	heardWithin := func(node string, within time.Duration) bool { return p.status.Peers.Find(node).HeardWithin(within) }
+	if f.isAway && f.HasEnded(p.now, heardWithin) {
+		f.isAway = false
+		f.overdueAt = p.now.Add(max(recoversWithin, f.overdueAt.Sub(p.now)))
 	}
 
-	backends := 0
-	for i, last := range m.config.LastMoves(model.Map(taken, func(r *vipStateRow) string { return r.vip.Name })...) {
-		old := p.status.Peers.Find(last.From)
-		returnBy, isTooLate := m.handovers.ReturnDeadline(handover.Peer{Heard: old.Heard, AwayFor: old.AwayFor}, p.now)
-		if !last.IsFailover || last.To != m.config.Node || isTooLate {
-			continue
-		}
-
-		more := taken[i].planOrEmpty().Backends.All
-		waits := backends+more <= maxBackendsToAwait
-		if waits {
-			backends += more
-		}
-		taken[i].failover = failover{from: last.From, returnBy: cmp.Or(returnBy, p.now.Add(recoversWithin)), isAway: !returnBy.IsZero(), waits: waits}
+	// A node is not reported as silent in the first reconcile, so that needless IPVS changes do not delay the gratuitous ARP.
+	if isOverdue := !p.now.Before(f.overdueAt); f.waits || isOverdue {
+		m.failedHolders[r.vip.Name] = plan.FailedHolder{Node: f.Node, IsSilent: f.isAway && !isNew, IsOverdue: isOverdue}
 	}
+	if isNew {
+		p.requeueAfter(time.Millisecond)
+	}
+	p.requeueAfter(f.overdueAt.Sub(p.now))
+	p.requeueAfter(plan.ArrivalPeriod - p.now.Sub(r.move.arrivedAt))
 }
 
 func schedulesMovedConnections(vip *v1alpha1.VIP) bool {

@@ -2,10 +2,8 @@ package handover
 
 import (
 	"context"
-	"errors"
 	"net/netip"
 	"slices"
-	"syscall"
 	"time"
 
 	"k8s.io/klog/v2"
@@ -40,7 +38,7 @@ type usedBackend struct {
 type backendCheck struct {
 	startedAt time.Time
 	isRunning bool
-	failures  int
+	healthcheck.Presence
 }
 
 // checkBackends starts the checks that are due, and gives up unreachable backends. It reports whether it has given one up.
@@ -49,7 +47,7 @@ func (t *Tracker) checkBackends(ctx context.Context) (changed bool) {
 	defer t.mu.Unlock()
 	checks, started := map[netip.AddrPort]*backendCheck{}, 0
 	for _, kept := range t.keeping {
-		if kept.isBound || kept.Ending {
+		if kept.isBound || kept.phase == ending {
 			continue
 		}
 
@@ -86,19 +84,14 @@ func (t *Tracker) startBackendCheck(ctx context.Context, check *backendCheck, ta
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		check.isRunning = false
-		switch {
-		case err == nil, errors.Is(err, syscall.ECONNREFUSED): // a pod that drains may have stopped listening
-			check.failures = 0
-		case !errors.Is(err, healthcheck.ErrNotMade):
-			check.failures++
-		}
+		check.Record(err)
 	})
 }
 
 func (t *Tracker) giveUpUnreachableBackends(ctx context.Context, kept *keeping) (changed bool) {
 	connections := 0
 	for _, b := range kept.used {
-		if t.backendChecks[b.checkAt].failures < maxBackendFailures || kept.unreachable[b.PortBackend] {
+		if !t.backendChecks[b.checkAt].HasFailed(maxBackendFailures) || kept.unreachable[b.PortBackend] {
 			continue
 		}
 		klog.FromContext(ctx).Info("Cannot reach a backend, so its connections from before the move are reset", "vip", kept.VIP, "backend", b.checkAt)

@@ -32,23 +32,39 @@ const (
 	silentAgainAfter = 2 * time.Second
 )
 
-// ReturnDeadline returns until when a failed holder may return, or the zero time if its speaker has not gone silent.
-// isTooLate is true if that time has already passed.
-func (t *Tracker) ReturnDeadline(old Peer, now time.Time) (deadline time.Time, isTooLate bool) {
-	timeout := t.config.FailoverTimeout
-	if old.Heard && old.AwayFor < timeout/2 {
-		return time.Time{}, false
-	}
-	left := timeout + min(time.Duration(returnTimeouts*float64(timeout)), maxReturnWait) - old.AwayFor
-	return now.Add(left), !old.Heard || left <= 0
+// Absence is the time in which a failed holder may return. The handovers and the backends of that node wait for the same one.
+// The zero value means that nobody waits.
+type Absence struct {
+	Node string
+	// Since is when this node took over. ReturnBy is zero if the old holder's speaker had not gone silent by then.
+	Since, ReturnBy time.Time
 }
 
-func (p *passing) awaitsReturn() bool { return !p.returnBy.IsZero() && p.isRunning() }
+// NewAbsence returns the absence of a holder whose speaker has not responded for the time awayFor.
+func NewAbsence(node string, awayFor, failoverTimeout time.Duration, now time.Time) Absence {
+	a := Absence{Node: node, Since: now}
+	if awayFor >= failoverTimeout/2 {
+		allowed := failoverTimeout + min(time.Duration(returnTimeouts*float64(failoverTimeout)), maxReturnWait)
+		a.ReturnBy = now.Add(max(allowed-awayFor, 0))
+	}
+	return a
+}
+
+// IsSilent reports whether the holder's speaker was silent at the takeover.
+func (a Absence) IsSilent() bool { return !a.ReturnBy.IsZero() }
+
+// IsTooLong reports whether the deadline had already passed at the takeover.
+func (a Absence) IsTooLong() bool { return a.IsSilent() && !a.ReturnBy.After(a.Since) }
+
+// HasEnded reports whether the holder has returned. heardWithin is like Config.HeardWithin.
+func (a Absence) HasEnded(now time.Time, heardWithin func(node string, within time.Duration) bool) bool {
+	return !a.IsSilent() || heardWithin(a.Node, now.Sub(a.Since))
+}
 
 // mayBeUnaware reports whether a holder has returned, but has not yet rejoined the election. The function isHeard
 // reports whether a node still responds.
 func (p *passing) mayBeUnaware(now time.Time, isHeard func(node string) bool) bool {
-	return p.isRevoked && now.Sub(p.startedAt) < reportWithin && isHeard(p.node)
+	return p.report == revoked && now.Sub(p.startedAt) < reportWithin && isHeard(p.node)
 }
 
 // checkReturns finds the old holders that have returned, and ends the handovers of those that have missed their deadline. It
@@ -69,7 +85,7 @@ func (t *Tracker) checkReturns(ctx context.Context) (changed bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, p := range overdue {
-		p.cause, p.Ending, p.endedAt = noReturn, true, time.Now()
+		p.enter(resetting, noReturn, time.Now())
 		t.queuePrompts(p, byVIP[p.VIP])
 	}
 	return true
@@ -79,19 +95,16 @@ func (t *Tracker) checkReturns(ctx context.Context) (changed bool) {
 func (t *Tracker) findReturns() (overdue []*passing, anyReturned bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	type failover struct {
-		node string
-		at   time.Time
-	}
 	now := time.Now()
-	hasReturned := model.Memoize(func(f failover) bool { return t.config.HeardWithin(f.node, time.Since(f.at)) })
+	hasReturned := model.Memoize(func(a Absence) bool { return a.HasEnded(time.Now(), t.config.HeardWithin) })
 	for _, all := range t.passing {
 		for _, p := range all {
 			switch {
-			case !p.awaitsReturn():
-			case hasReturned(failover{p.node, p.startedAt}):
-				p.returnBy, p.hasWaited, anyReturned = time.Time{}, true, true
-			case !now.Before(p.returnBy):
+			case p.phase != waiting:
+			case hasReturned(p.absence):
+				p.enter(serving, "", now)
+				anyReturned = true
+			case !now.Before(p.absence.ReturnBy):
 				overdue = append(overdue, p)
 			}
 		}
@@ -104,8 +117,8 @@ func (t *Tracker) untilNextTick() time.Duration {
 	now, wait := time.Now(), tickEvery
 	for _, all := range t.passing {
 		for _, p := range all {
-			if p.awaitsReturn() {
-				wait = min(wait, p.returnBy.Sub(now))
+			if p.phase == waiting {
+				wait = min(wait, p.absence.ReturnBy.Sub(now))
 			}
 		}
 	}

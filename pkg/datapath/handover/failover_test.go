@@ -21,19 +21,19 @@ func TestResetsAfterAFailureDoNotWaitForConntrack(t *testing.T) {
 	runOnNode(t, func(t *testing.T, n *fakeNode) {
 		const timeout = 400 * time.Millisecond
 		view := holding(vip)
-		view.FailedOver = map[netip.Addr]bool{vip: true}
-		view.Peer = func(netip.Addr) Peer { return Peer{Node: "old", Heard: true, AwayFor: timeout} }
+		view.Arrivals[0].IsFailover, view.Arrivals[0].Absence = true, NewAbsence("old", timeout, timeout, time.Now())
+		view.Peer = func(netip.Addr) Peer { return Peer{Node: "old"} }
 
 		var written model.Handovers
 		var tickled []model.Connection
 		laterView := view
-		laterView.From = nil
+		laterView.Arrivals = nil
 		reconcile := func() {
 			state := n.Update(laterView)
 			n.Applied()
 			n.locked(func() { written = state })
 		}
-		n.config.Kernel, n.config.FailoverTimeout, n.config.Notify = busyNode{n}, timeout, reconcile
+		n.config.Kernel, n.config.Notify = busyNode{n}, reconcile
 		n.config.Prompt = func(_ string, connections []model.Connection) { n.locked(func() { tickled = connections }) }
 		n.silentSince = time.Now().Add(-timeout)
 		n.pass(vip, false, netip.MustParseAddr("10.0.0.1"))

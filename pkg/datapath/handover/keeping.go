@@ -31,30 +31,133 @@ const (
 	vacantFor = 2 * time.Second
 )
 
+// keepingPhase is the phase of a handover on the old holder. doc.go has the transitions.
+type keepingPhase int
+
+const (
+	// unconfirmed means that this node has failed, and does not know whether it has returned in time.
+	unconfirmed keepingPhase = iota
+	// confirmed means that the new holder passes the connections on.
+	confirmed
+	// ending means that the kernel accepts no more passed packets.
+	ending
+)
+
 // keeping is the handover of a VIP on its old holder.
 type keeping struct {
 	model.Keeping
-	planned *model.VIP
-	// ports stay the same if one of them changes its forwarding mode.
-	ports   []keptPort
-	isBound bool
+	phase   keepingPhase
+	endedAt time.Time
+
+	// These fields are from the last View. ports stay the same if one of them changes its forwarding mode.
+	planned   *model.VIP
+	ports     []keptPort
+	isBound   bool
+	unboundAt time.Time
+	// vacantSince is zero while some node holds the VIP.
+	vacantSince time.Time
+	// obstacle is why the new holder cannot pass the connections on, or "".
+	obstacle string
+	doubt    doubt
+
 	// used has the backends with open connections at the last count, and unreachable has those that this node has given up.
 	used        []usedBackend
 	unreachable map[model.PortBackend]bool
 	// isOpen is true if the last count, at countedAt, has found open connections. openAt is when a count last did.
 	isOpen            bool
 	countedAt, openAt time.Time
-	unboundAt         time.Time
-	hasReminded       bool
 	// isCutOff is true if this node did not reach the new holder at the last count.
-	isCutOff        bool
-	doubt           doubt
-	successorFailed bool
-	// isStranded is true if the VIP has moved on after a port has changed its forwarding mode. Its new holder passes nothing on.
-	isStranded bool
-	// vacantSince is zero while some node holds the VIP.
-	vacantSince time.Time
-	endedAt     time.Time
+	isCutOff bool
+	// remindAt is zero before the VIP is unbound, and after the reminder.
+	remindAt time.Time
+}
+
+// notPassedOn is a cause for the end of a handover on the old holder.
+const notPassedOn = "the new holder does not pass them on"
+
+// newKeeping returns a handover in the phase that its kernel state has.
+func newKeeping(state model.Keeping) *keeping {
+	k := &keeping{Keeping: state}
+	if !state.Unconfirmed {
+		k.enter(confirmed, time.Time{})
+	}
+	if state.Ending {
+		k.enter(ending, time.Time{})
+	}
+	return k
+}
+
+// enter changes the phase, which never goes back.
+func (k *keeping) enter(next keepingPhase, now time.Time) {
+	if next <= k.phase {
+		return
+	}
+	k.phase = next
+	if next == confirmed {
+		k.Unconfirmed = false
+	} else {
+		k.Ending, k.endedAt = true, now
+	}
+}
+
+// follow takes note of where the VIP is, and of the new holder's heartbeat.
+func (k *keeping) follow(view View, now time.Time) {
+	if k.ports == nil {
+		k.ports = portsOf(k.planned)
+	}
+	if !k.isBound && k.unboundAt.IsZero() {
+		k.unboundAt, k.remindAt = now, now.Add(remindAfter)
+	}
+	if k.isBound || view.Holder(k.VIP) != "" {
+		k.vacantSince = time.Time{}
+	} else if k.vacantSince.IsZero() {
+		k.vacantSince = now
+	}
+
+	successor := view.Peer(k.Via)
+	needsPassing := k.isOpen && !k.isBound
+	switch {
+	// A node that has been cut off takes its peers for failed, until they answer again.
+	case successor.Failed && (k.phase != unconfirmed || !k.isBound):
+		k.obstacle = "the new holder has failed"
+	// If the VIP moves on after a port has changed its forwarding mode, its next holder starts no handover.
+	case needsPassing && k.hasLostPorts() && !slices.Contains([]string{"", successor.Node}, view.Holder(k.VIP)):
+		k.obstacle = notPassedOn
+	default:
+		k.obstacle = ""
+	}
+
+	isReported := successor.Alive && (model.Has(successor.Report.Passing, k.VIP) || successor.Report.Truncated)
+	if isReported {
+		k.enter(confirmed, now)
+	}
+	k.doubt.update(now, isReported || view.LacksAPI || k.isBound, successor.Alive)
+}
+
+// isFinished reports whether the handover can be removed. New connections may arrive as long as the VIP is bound.
+func (k *keeping) isFinished(now time.Time) bool {
+	if k.phase == ending {
+		return now.Sub(k.endedAt) >= listWithin
+	}
+	isCountFinal := !k.unboundAt.IsZero() && !k.countedAt.Before(k.unboundAt)
+	return isCountFinal && !k.isOpen && now.Sub(k.openAt) >= closeWithin
+}
+
+func (k *keeping) hasLostPorts() bool { return len(k.planned.HandoverPorts()) < len(k.ports) }
+
+// whyItEnds returns why the handover must end although connections may be open, or "".
+func (k *keeping) whyItEnds(now time.Time) string {
+	switch {
+	case !now.Before(k.Until):
+		return "the period has ended"
+	case k.obstacle != "":
+		return k.obstacle
+	case !k.vacantSince.IsZero() && now.Sub(k.vacantSince) >= vacantFor:
+		return "no node holds the VIP"
+	case k.doubt.isTooLong(now):
+		return notPassedOn
+	}
+	return ""
 }
 
 // keptPort is a port, or the first port of a range, with the IPVS service that has its connections.
@@ -65,46 +168,29 @@ type keptPort struct {
 
 func (t *Tracker) updateKeeping(view View, now time.Time) {
 	slots := t.successorSlots()
-	for vip, successor := range view.To {
-		if len(view.VIPs.Find(vip).HandoverPorts()) == 0 {
+	for _, move := range view.Departures {
+		if len(view.VIPs.Find(move.VIP).HandoverPorts()) == 0 {
 			continue
 		}
-		slot, found := slots.of(successor)
-		switch kept := t.keeping[vip]; {
+		slot, found := slots.of(move.Peer)
+		switch kept := t.keeping[move.VIP]; {
 		case !found:
 		case kept == nil:
-			t.keeping[vip] = &keeping{Keeping: model.Keeping{VIP: vip, Via: successor, Slot: slot, Until: now.Add(model.HandoverPeriod + keepLonger)}}
-			t.keeping[vip].Unconfirmed = view.FailedOver[vip]
-		case !view.FailedOver[vip]: // the end of every transfer looks like a failover
-			kept.Via, kept.Slot = successor, slot
+			t.keeping[move.VIP] = newKeeping(model.Keeping{
+				VIP: move.VIP, Via: move.Peer, Slot: slot, Until: now.Add(model.HandoverPeriod + keepLonger), Unconfirmed: move.IsFailover,
+			})
+		case !move.IsFailover: // the end of every transfer looks like a failover
+			kept.Via, kept.Slot = move.Peer, slot
 		}
 	}
+
 	for vip, kept := range t.keeping {
 		kept.planned, kept.isBound = view.VIPs.Find(vip), model.Binds(view.Bindings, vip)
 		if hasReturned := kept.isBound && !view.Leaving[vip]; hasReturned || kept.planned == nil {
 			delete(t.keeping, vip)
 			continue
 		}
-		if kept.ports == nil {
-			kept.ports = portsOf(kept.planned)
-		}
-		if !kept.isBound && kept.unboundAt.IsZero() {
-			kept.unboundAt = now
-		}
-		if kept.isBound || view.Holder(vip) != "" {
-			kept.vacantSince = time.Time{}
-		} else if kept.vacantSince.IsZero() {
-			kept.vacantSince = now
-		}
-
-		successor := view.Peer(kept.Via)
-		// A node that has been cut off takes its peers for failed, until they answer again.
-		kept.successorFailed = successor.Failed && (!kept.Unconfirmed || !kept.isBound)
-		needsPassing := kept.isOpen && !kept.isBound
-		kept.isStranded = needsPassing && kept.hasLostPorts() && !slices.Contains([]string{"", successor.Node}, view.Holder(vip))
-		isReported := successor.Alive && (model.Has(successor.Report.Passing, vip) || successor.Report.Truncated)
-		kept.Unconfirmed = kept.Unconfirmed && !isReported
-		kept.doubt.update(now, isReported || view.LacksAPI || kept.isBound, successor.Alive)
+		kept.follow(view, now)
 	}
 }
 
@@ -162,27 +248,31 @@ func (t *Tracker) checkKeeping(ctx context.Context) (changed bool) {
 		// The new holder resets the connections if the link fails, but the same failure may lose its tickles.
 		wasCutOff := kept.isCutOff
 		kept.isCutOff = isOpen && !kept.isBound && !reachesHolder[kept]
-		if kept.isCutOff && !wasCutOff && !kept.Ending {
+		if kept.isCutOff && !wasCutOff && kept.phase != ending {
 			lost = append(lost, kept.planned)
 		}
 	}
+
 	for vip, kept := range t.keeping {
 		switch cause := kept.whyItEnds(now); {
-		case kept.Ending && now.Sub(kept.endedAt) >= listWithin, !kept.Ending && kept.isFinished(now):
+		case kept.isFinished(now):
 			delete(t.keeping, vip)
 			changed = true
-		case !kept.Ending && cause != "":
-			kept.Ending, kept.endedAt, changed = true, now, true
+		case kept.phase == ending:
+		case cause != "":
+			kept.enter(ending, now)
+			changed = true
 			if kept.Unconfirmed && kept.doubt.isTooLong(now) {
 				continue // this node has returned too late, and its tickles have already caused the resets
 			}
 			klog.FromContext(ctx).Info("No longer serving the connections from before a move", "vip", vip, "cause", cause)
 			lost = append(lost, kept.planned)
-		case kept.mustRemind(now):
-			kept.hasReminded = true
+		case kept.phase == confirmed && !kept.remindAt.IsZero() && !now.Before(kept.remindAt):
+			kept.remindAt = time.Time{}
 			reminded = append(reminded, kept.planned)
 		}
 	}
+
 	t.config.Remind(reminded...)
 	t.config.Lost(lost...)
 	return changed
@@ -250,32 +340,4 @@ func (t *Tracker) usedBackends(ports []keptPort) (used []usedBackend, _ error) {
 		}
 	}
 	return used, nil
-}
-
-// isFinished reports whether all connections have ended. New ones may arrive as long as the VIP is bound.
-func (k *keeping) isFinished(now time.Time) bool {
-	isCountFinal := !k.unboundAt.IsZero() && !k.countedAt.Before(k.unboundAt)
-	return isCountFinal && !k.isOpen && now.Sub(k.openAt) >= closeWithin
-}
-
-func (k *keeping) hasLostPorts() bool { return len(k.planned.HandoverPorts()) < len(k.ports) }
-
-func (k *keeping) mustRemind(now time.Time) bool {
-	isDue := !k.hasReminded && !k.unboundAt.IsZero() && now.Sub(k.unboundAt) >= remindAfter
-	return isDue && !k.Ending && !k.Unconfirmed
-}
-
-// whyItEnds returns why the handover must end although connections may be open, or "".
-func (k *keeping) whyItEnds(now time.Time) string {
-	switch {
-	case !now.Before(k.Until):
-		return "the period has ended"
-	case k.successorFailed:
-		return "the new holder has failed"
-	case !k.vacantSince.IsZero() && now.Sub(k.vacantSince) >= vacantFor:
-		return "no node holds the VIP"
-	case k.isStranded, k.doubt.isTooLong(now):
-		return "the new holder does not pass them on"
-	}
-	return ""
 }

@@ -30,36 +30,141 @@ const (
 	noReturn Cause = "that node has failed"
 )
 
+// passingPhase is the phase of a handover on the new holder. doc.go has the transitions.
+type passingPhase int
+
+const (
+	// waiting means that the old holder has failed, and may still return.
+	waiting passingPhase = iota
+	// serving means that the old holder serves the passed packets, as far as this node knows.
+	serving
+	// bypassed means that the clients send to another node, so this node cannot judge their connections.
+	bypassed
+	// listing means that the handover must end, and the kernel passes packets only until their clients are listed.
+	listing
+	// resetting means that the kernel resets the connections.
+	resetting
+)
+
+// origin is how a handover began on the new holder.
+type origin int
+
+const (
+	afterTransfer origin = iota
+	afterFailover
+	afterRestart
+)
+
+// report is what the old holder's heartbeat says about the open connections of a VIP.
+type report int
+
+const (
+	neverListed report = iota
+	// revoked is neverListed while the old holder is marked as failed.
+	revoked
+	listed
+	noLongerListed
+)
+
 // passing is the handover of a VIP from one old holder, on the new holder.
 type passing struct {
 	model.Passing
-	node      string
-	startedAt time.Time
-	wasLoaded bool
-	// isFailover is true if the old holder has failed. returnBy is its deadline to return, or zero once it has returned.
-	isFailover bool
-	returnBy   time.Time
-	// isRevoked is true while the old holder is marked as failed, and has reported no connections since.
-	isRevoked bool
-	// isConfirmed is true once the old holder has reported open connections.
-	isConfirmed bool
-	doubt       doubt
-	// isListed is true while the old holder reports open connections. mustPrompt is set when that ends. The clients that
-	// this node still knows then need a tickle, because the old holder has lost their connections.
-	isListed, mustPrompt bool
-	// isPaused is true while the VIP is on its way back to the old holder, or is lost. The connections do not end then.
-	isPaused bool
-	// hasReturned is true once the old holder has had the VIP again. Later holders then pass its connections to it directly.
-	hasReturned bool
-	// cause is set when the handover must end. Ending follows once its clients are listed.
-	cause       Cause
-	endedAt     time.Time
-	resetCount  int
-	hasPrompted bool
+	phase              passingPhase
+	startedAt, endedAt time.Time
+	origin             origin
+	absence            Absence
+
+	node   string
+	report report
+	doubt  doubt
+
+	// cause is why the handover has ended. isExpected is true if the end is not worth an event, because the clients have
+	// been sending to other nodes.
+	cause      Cause
+	isExpected bool
+	resetCount int
+	// mustPrompt is true if the old holder has lost its connections, so that the clients that this node knows need a tickle.
+	mustPrompt, hasPrompted bool
 	clients
 }
 
-func (p *passing) isRunning() bool { return p.cause == "" }
+// loadedPassing continues a handover of the previous speaker.
+func loadedPassing(found model.Passing, now time.Time) *passing {
+	p := &passing{Passing: found, phase: serving, startedAt: now, origin: afterRestart, report: noLongerListed}
+	if found.Ending {
+		p.enter(resetting, "", time.Time{})
+	}
+	return p
+}
+
+// enter changes the phase. An ended handover never runs again, and keeps its first cause.
+func (p *passing) enter(next passingPhase, cause Cause, now time.Time) {
+	if !p.isRunning() && next <= p.phase {
+		return
+	}
+	if next >= listing {
+		p.cause = cmp.Or(p.cause, cause)
+		p.isExpected = p.isExpected || p.phase == bypassed
+	}
+	if next == resetting {
+		p.Ending, p.endedAt, p.Refused = true, now, nil
+	}
+	p.phase = next
+}
+
+func (p *passing) isRunning() bool { return p.phase < listing }
+
+// isConfirmed reports whether the old holder has ever reported open connections.
+func (p *passing) isConfirmed() bool { return p.report == listed || p.report == noLongerListed }
+
+// isReported reports whether the heartbeat lists the handover. After a failover the old holder waits for that.
+func (p *passing) isReported() bool {
+	if p.phase == waiting {
+		return p.isConfirmed()
+	}
+	return p.phase == serving && (p.isConfirmed() || p.origin == afterFailover)
+}
+
+// follow takes note of the old holder's heartbeat.
+func (p *passing) follow(old Peer, lacksAPI bool, now time.Time) {
+	p.node = cmp.Or(old.Node, p.node)
+	_, isListed := old.Report.KeepsUntil(p.VIP)
+	isReported := old.Alive && (isListed || old.Report.Truncated)
+	switch {
+	case isReported:
+		p.report = listed
+	case p.report == listed && old.Alive:
+		p.report, p.mustPrompt = noLongerListed, true
+	case p.isConfirmed():
+	case old.Failed && p.origin == afterFailover:
+		p.report = revoked
+	default:
+		p.report = neverListed
+	}
+
+	// A node's kernel needs no speaker to finish its connections. whyItEnds limits how long the speaker may be away.
+	p.doubt.update(now, isReported || lacksAPI || !old.Alive, old.Alive)
+	hasLeft := !old.OnLink && p.origin != afterFailover // it has lost its carrier, or its speaker is stopping
+	if hasLeft && !p.isConfirmed() {
+		p.enter(listing, NotKept, now)
+	}
+}
+
+// whyItEnds returns why a running handover must end, or "".
+func (p *passing) whyItEnds(now time.Time, isAbsent func(node string) bool) Cause {
+	switch {
+	case !now.Before(p.Until):
+		return PeriodEnded
+	case p.phase == bypassed:
+	case p.isBroken(now.Sub(p.startedAt)):
+		return NoAnswer
+	case p.doubt.isTooLong(now):
+		return NotKept
+	case now.Sub(p.startedAt) >= absentFor && isAbsent(p.node):
+		return NoSpeaker
+	}
+	return ""
+}
 
 // lastPassing returns the handover that gets the unknown connections of a VIP, or nil.
 func (t *Tracker) lastPassing(vip netip.Addr) (last *passing) {
@@ -72,30 +177,21 @@ func (t *Tracker) lastPassing(vip netip.Addr) (last *passing) {
 }
 
 func (t *Tracker) passesOpenConnections(vip netip.Addr) bool {
-	return slices.ContainsFunc(t.passing[vip], func(p *passing) bool { return p.isRunning() && p.isConfirmed && !p.isPaused })
+	return slices.ContainsFunc(t.passing[vip], func(p *passing) bool { return p.isReported() && p.isConfirmed() })
 }
 
-// isReported reports whether the heartbeat lists the handover. After a failover the old holder waits for that.
-func (p *passing) isReported() bool {
-	mayHaveConnections := p.isConfirmed || (p.isFailover && !p.awaitsReturn())
-	return p.isRunning() && !p.isPaused && mayHaveConnections
-}
-
-func (t *Tracker) startPassing(view View, vip netip.Addr, now time.Time) {
-	from := view.From[vip]
-	for other := range t.predecessors {
-		if other != from && other.Is4() == from.Is4() && (model.Predecessor{Addr: other}).Mark() == (model.Predecessor{Addr: from}).Mark() {
-			return // the IPVS service belongs to another node, so the connections are reset
-		}
+func (t *Tracker) startPassing(move Move, now time.Time) {
+	vip, from := move.VIP, move.Peer
+	if (move.IsFailover && move.Absence.IsTooLong()) || t.isServiceTaken(from) {
+		return // the connections are reset
 	}
-	next := &passing{Passing: model.Passing{VIP: vip, To: from, Until: now.Add(model.HandoverPeriod)}, startedAt: now}
-	if view.FailedOver[vip] {
-		deadline, isTooLate := t.ReturnDeadline(view.Peer(from), now)
-		if isTooLate {
-			return
-		}
-		next.isFailover = true
-		next.returnBy = deadline
+
+	next := &passing{Passing: model.Passing{VIP: vip, To: from, Until: now.Add(model.HandoverPeriod)}, phase: serving, startedAt: now}
+	if move.IsFailover {
+		next.origin, next.absence = afterFailover, move.Absence
+	}
+	if next.absence.IsSilent() {
+		next.enter(waiting, "", now)
 	}
 
 	others := slices.DeleteFunc(t.passing[vip], func(p *passing) bool {
@@ -109,6 +205,17 @@ func (t *Tracker) startPassing(view View, vip netip.Addr, now time.Time) {
 	t.addPredecessor(from, vip)
 }
 
+// isServiceTaken reports whether the IPVS service for an old holder belongs to another node.
+func (t *Tracker) isServiceTaken(addr netip.Addr) bool {
+	service := model.Predecessor{Addr: addr}.Service().Frontend
+	for other := range t.predecessors {
+		if other != addr && (model.Predecessor{Addr: other}).Service().Frontend == service {
+			return true
+		}
+	}
+	return false
+}
+
 func (t *Tracker) addPredecessor(addr, vip netip.Addr) {
 	if t.predecessors[addr] == nil {
 		t.predecessors[addr] = map[netip.Addr]bool{}
@@ -117,47 +224,43 @@ func (t *Tracker) addPredecessor(addr, vip netip.Addr) {
 }
 
 func (t *Tracker) updatePassing(view View, now time.Time) {
-	for vip := range view.From {
-		if len(view.VIPs.Find(vip).HandoverPorts()) > 0 {
-			t.startPassing(view, vip, now)
+	for _, move := range view.Arrivals {
+		if len(view.VIPs.Find(move.VIP).HandoverPorts()) > 0 {
+			t.startPassing(move, now)
 		}
 	}
+
 	t.removePassing(func(p *passing) bool {
-		isBound, kept := model.Binds(view.Bindings, p.VIP), t.keeping[p.VIP]
 		p.Ports = view.VIPs.Find(p.VIP).HandoverPorts()
 		p.follow(view.Peer(p.To), view.LacksAPI, now)
-		isBypassed := !isBound && (kept == nil || kept.Via == p.To)
-		hasReturned := !isBound && p.node != "" && view.Holder(p.VIP) == p.node // perhaps by way of other nodes
-		p.hasReturned = p.hasReturned || hasReturned
-		isMovingBack := kept != nil && kept.Via == p.To
-		p.isPaused = isBypassed || hasReturned || isMovingBack
-		// A standby may give the VIP back to a holder that it does not reach. The clients then still send to this node.
-		if p.isPaused && p.isFailover && isBound {
-			p.isPaused = t.config.ReachesHolder(p.VIP)
-		}
+		isNeeded := t.followClients(view, p, now)
 		// A restarted speaker may not know yet that it holds the VIP.
-		isStarting := p.wasLoaded && now.Sub(p.startedAt) < reportWithin
-		return isBypassed && !isStarting
+		isStarting := p.origin == afterRestart && now.Sub(p.startedAt) < reportWithin
+		return !isNeeded && !isStarting
 	})
 }
 
-// follow takes note of the old holder's heartbeat.
-func (p *passing) follow(old Peer, lacksAPI bool, now time.Time) {
-	p.node = cmp.Or(old.Node, p.node)
-	_, isListed := old.Report.KeepsUntil(p.VIP)
-	isReported := old.Alive && (isListed || old.Report.Truncated)
-	p.isConfirmed = p.isConfirmed || isReported
-	p.isRevoked = old.Failed && p.isFailover && !p.isConfirmed
-	if old.Alive {
-		p.mustPrompt = p.mustPrompt || (p.isListed && !isReported)
-		p.isListed = isReported
+// followClients finds out whether the clients of a handover bypass this node. It reports whether they may still need it.
+func (t *Tracker) followClients(view View, p *passing, now time.Time) (isNeeded bool) {
+	isBound, kept := model.Binds(view.Bindings, p.VIP), t.keeping[p.VIP]
+	isMovingBack := kept != nil && kept.Via == p.To
+	isNeeded = isBound || (kept != nil && !isMovingBack)
+	hasReturned := !isBound && p.node != "" && view.Holder(p.VIP) == p.node // perhaps by way of other nodes
+	p.isExpected = p.isExpected || hasReturned
+
+	isBypassed := !isNeeded || hasReturned || isMovingBack
+	// A standby may give the VIP back to a holder that it does not reach. The clients then still send to this node.
+	if isBypassed && p.origin == afterFailover && isBound {
+		isBypassed = t.config.ReachesHolder(p.VIP)
 	}
-	// A node's kernel needs no speaker to finish its connections. findEnded limits how long the speaker may be away.
-	p.doubt.update(now, isReported || lacksAPI || !old.Alive, old.Alive)
-	hasLeft := !old.OnLink && !p.isFailover // it has lost its carrier, or its speaker is stopping
-	if hasLeft && !p.isConfirmed && p.isRunning() {
-		p.cause = NotKept
+	switch {
+	case p.phase == waiting:
+	case isBypassed:
+		p.enter(bypassed, "", now)
+	default:
+		p.enter(serving, "", now)
 	}
+	return isNeeded
 }
 
 // removePassing removes the handovers that match, and the old holders that no handover needs.
@@ -184,10 +287,12 @@ func (t *Tracker) checkPassing(ctx context.Context) (changed bool) {
 	if isIdle {
 		return false
 	}
+
 	if t.checkReturns(ctx) {
 		t.config.Notify() // at once, because a large conntrack table takes seconds to read
 	}
 	t.probe(ctx)
+
 	var connections []model.Connection
 	if t.findEnded(time.Now()) {
 		// The clients are listed before the kernel resets them, because conntrack then forgets their connections.
@@ -197,6 +302,7 @@ func (t *Tracker) checkPassing(ctx context.Context) (changed bool) {
 		}
 		changed = true
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now := time.Now()
@@ -217,17 +323,8 @@ func (t *Tracker) findEnded(now time.Time) (found bool) {
 	isAbsent := model.Memoize(func(node string) bool { return !t.config.HeardWithin(node, absentFor) })
 	for _, all := range t.passing {
 		for _, p := range all {
-			switch {
-			case !p.isRunning():
-			case !now.Before(p.Until):
-				p.cause = PeriodEnded
-			case p.isPaused:
-			case p.isBroken(now.Sub(p.startedAt)):
-				p.cause = NoAnswer
-			case p.doubt.isTooLong(now):
-				p.cause = NotKept
-			case now.Sub(p.startedAt) >= absentFor && isAbsent(p.node):
-				p.cause = NoSpeaker
+			if cause := p.whyItEnds(now, isAbsent); cause != "" && p.isRunning() {
+				p.enter(listing, cause, now)
 			}
 			hasClientsToPrompt := !p.isRunning() || len(p.failed) > 0 || p.mustPrompt
 			found = found || (!p.Ending && hasClientsToPrompt)
@@ -249,9 +346,9 @@ func (t *Tracker) resetClients(connections []model.Connection, now time.Time) {
 			if p.isRunning() {
 				continue
 			}
-			p.Ending, p.endedAt, p.Refused = true, now, nil
-			isExpected := p.isPaused || p.hasReturned
-			if p.resetCount > 0 && !isExpected {
+
+			p.enter(resetting, "", now)
+			if p.resetCount > 0 && !p.isExpected {
 				t.config.Ended(Reset{VIP: vip, OldHolder: cmp.Or(p.node, p.To.String()), Cause: p.cause, Connections: p.resetCount})
 			}
 		}
@@ -262,8 +359,9 @@ func (t *Tracker) resetClients(connections []model.Connection, now time.Time) {
 func (t *Tracker) queuePrompts(p *passing, connections []model.Connection) {
 	failed := model.SetOf(p.failed)
 	for _, c := range connections {
-		isReset := failed[clientOf(c)] || !p.isRunning() && t.mayPass(p, clientOf(c))
-		if isReset || p.mustPrompt && t.mayPass(p, clientOf(c)) {
+		isOwn := t.mayPass(p, clientOf(c))
+		isReset := failed[clientOf(c)] || (isOwn && !p.isRunning())
+		if isReset || (isOwn && p.mustPrompt) {
 			t.duePrompts, p.hasPrompted = append(t.duePrompts, c), true
 		}
 		// After the VIP has moved on, the new holder may have a connection itself, so that it never arrives here.

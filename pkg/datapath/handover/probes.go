@@ -49,10 +49,6 @@ type clients struct {
 	recheckAt       time.Time
 	// failed has the refused clients that the kernel does not reset yet.
 	failed []model.PassedClient
-	// hasLostPath is true if the path has worked, and now works for no client.
-	hasLostPath bool
-	// hasWaited is true if the probes began only when a failed holder returned.
-	hasWaited bool
 }
 
 // check is the state of one client.
@@ -73,7 +69,8 @@ type probe struct {
 // holder's own pods are always refused, and the other clients may be idle.
 func (p *passing) isBroken(age time.Duration) bool {
 	allRefused := len(p.Refused) > 0 && len(p.pending)+len(p.proven) == 0
-	return p.hasLostPath || allRefused && age >= reportWithin || len(p.Refused)+len(p.failed) > maxRefused || len(p.checks) > maxClients
+	hasTooMany := len(p.Refused)+len(p.failed) > maxRefused || len(p.checks) > maxClients
+	return hasTooMany || (allRefused && age >= reportWithin)
 }
 
 // probe reads the answers to the last probes, and sends the next ones.
@@ -89,6 +86,7 @@ func (t *Tracker) probe(ctx context.Context) {
 	} else if t.failedReads++; t.failedReads == maxMisses {
 		klog.FromContext(ctx).Error(err, "Cannot check the paths to the previous holders of VIPs, so their connections are reset")
 	}
+
 	for _, p := range t.nextProbes(unproven, model.SetOf(answers), time.Now()) {
 		if err := kernel.Probe(p.client, model.Predecessor{Addr: p.to}, p.number); err != nil {
 			// The probe counts as lost.
@@ -138,16 +136,18 @@ func (t *Tracker) nextProbes(unproven []model.PassedClient, answered map[uint32]
 			p.add(client)
 		}
 	}
+
 	recheck := now.Add(max(recheckEvery, time.Duration(len(t.passing))*recheckPerVIP))
 	isHeard := model.Memoize(func(node string) bool { return t.config.HeardWithin(node, silentAgainAfter) })
 	for _, all := range t.passing {
 		for _, p := range all {
-			mustWait := p.awaitsReturn() || p.mayBeUnaware(now, isHeard)
-			if !p.isRunning() || p.isPaused || mustWait {
+			if p.phase != serving || p.mayBeUnaware(now, isHeard) {
 				continue
 			}
-			p.hasLostPath = t.failedReads >= maxMisses
-			p.judge(answered)
+			if hasLostPath := p.judge(answered, p.absence.IsSilent()); hasLostPath || t.failedReads >= maxMisses {
+				p.enter(listing, NoAnswer, now)
+			}
+
 			if len(p.pending) == 0 && len(p.proven) > 0 && !now.Before(p.recheckAt) {
 				p.pending, p.proven, p.recheckAt = []*check{p.proven[0]}, p.proven[1:], recheck
 			}
@@ -174,8 +174,9 @@ func (s *clients) add(client model.PassedClient) {
 	}
 }
 
-// judge sorts the pending clients by the answers to their probes.
-func (s *clients) judge(answered map[uint32]bool) {
+// judge sorts the pending clients by the answers to their probes. It reports whether the path has worked, and now works for no
+// client. hasWaited is true if the probes began only when a failed holder returned.
+func (s *clients) judge(answered map[uint32]bool, hasWaited bool) (hasLostPath bool) {
 	var pending []*check
 	isSuspect, hasLostClient := false, false
 	for _, c := range s.pending {
@@ -183,7 +184,7 @@ func (s *clients) judge(answered map[uint32]bool) {
 		case c.sent > 0 && answered[c.number]:
 			c.sent, c.wasProven = 0, true
 			s.proven = append(s.proven, c)
-		case c.sent >= maxMisses, s.hasWaited && !c.wasProven && c.sent >= maxMissesAfterWait:
+		case c.sent >= maxMisses, hasWaited && !c.wasProven && c.sent >= maxMissesAfterWait:
 			s.failed = append(s.failed, c.client)
 			hasLostClient = hasLostClient || c.wasProven
 		default:
@@ -191,9 +192,11 @@ func (s *clients) judge(answered map[uint32]bool) {
 			pending = append(pending, c)
 		}
 	}
-	s.hasLostPath = s.hasLostPath || hasLostClient && len(s.proven) == 0
+
+	hasLostPath = hasLostClient && len(s.proven) == 0
 	s.pending = pending
 	if isSuspect {
 		s.pending, s.proven = append(s.pending, s.proven...), nil
 	}
+	return hasLostPath
 }

@@ -1,18 +1,3 @@
-// Package handover lets the old holder of a VIP finish its TCP connections after a move in Layer 2 mode.
-//
-// The new holder does not know these connections. It passes their packets to the old holder, and forwards the old holder's
-// replies. The rules for that are in nftables/rules/handover.nft. This package decides when the rules apply:
-//
-//   - passing.go: the new holder, from the move until it resets the remaining connections.
-//   - probes.go: the new holder proves the path for each client, and resets a client for which it does not work.
-//   - keeping.go: the old holder, from the move until it forgets the remaining connections.
-//   - backends.go: the old holder checks that it reaches the backends, and resets the connections of the others.
-//   - failover.go: what differs if the old holder has failed, and may return.
-//
-// Neither node trusts the other to end a handover. Each has its own deadline, ends early if the other's heartbeat does not
-// report the VIP, and tickles the clients that it knows. A restarted speaker reads the handovers from the kernel.
-//
-// The package does no work while no handover runs.
 package handover
 
 import (
@@ -69,8 +54,6 @@ type Config struct {
 	HeardWithin func(node string, within time.Duration) bool
 	// CheckBackend runs one check, like healthcheck.Once.
 	CheckBackend func(context.Context, model.Target) error
-	// FailoverTimeout is that of the election.
-	FailoverTimeout time.Duration
 	// Ended is called when the end of a handover has reset connections.
 	Ended func(Reset)
 }
@@ -91,16 +74,23 @@ type View struct {
 	Bindings []model.Binding
 	// Leaving has the bound VIPs that another node has or may have, too.
 	Leaving map[netip.Addr]bool
-	// From has the address of the old holder for each VIP that has just moved to this node. To has that of the new
-	// holder for each VIP that is leaving this node. FailedOver is true for those that move because of a failure.
-	From, To   map[netip.Addr]netip.Addr
-	FailedOver map[netip.Addr]bool
+	// Arrivals are the VIPs that have just moved to this node, and Departures are those that are leaving it.
+	Arrivals, Departures []Move
 	// Peer returns the node that has an address.
 	Peer func(netip.Addr) Peer
 	// Holder returns the other node that serves a VIP, or "".
 	Holder func(vip netip.Addr) string
 	// LacksAPI is true if the heartbeats of other nodes may be out of date.
 	LacksAPI bool
+}
+
+// Move is the arrival of a VIP on this node, or its departure.
+type Move struct {
+	// Peer is the address of the other holder on the VIP's link.
+	VIP, Peer  netip.Addr
+	IsFailover bool
+	// Absence is that of the old holder, for an arrival after a failover.
+	Absence Absence
 }
 
 // Peer is the other node of a handover.
@@ -111,9 +101,6 @@ type Peer struct {
 	// OnLink is true if its heartbeat lists an interface with a carrier for the address.
 	OnLink bool
 	Report model.HandoverReport
-	// AwayFor is for how long its speaker has not been responding. It is valid only if Heard is true.
-	AwayFor time.Duration
-	Heard   bool
 }
 
 // Tracker follows the handovers of one node. Any goroutine may call its methods.
@@ -153,17 +140,20 @@ func (t *Tracker) Load() error {
 	if err != nil {
 		return fmt.Errorf("read the handovers of the previous speaker: %w", err)
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now := time.Now()
 	for _, kept := range found.Keeping {
 		if kept.Via.IsValid() {
-			t.keeping[kept.VIP] = &keeping{Keeping: kept, openAt: now, isOpen: true}
+			t.keeping[kept.VIP] = newKeeping(kept)
+			t.keeping[kept.VIP].openAt, t.keeping[kept.VIP].isOpen = now, true
 		}
 	}
+
 	slices.SortFunc(found.Passing, func(a, b model.Passing) int { return a.Until.Compare(b.Until) })
 	for _, p := range found.Passing {
-		t.passing[p.VIP] = append(t.passing[p.VIP], &passing{Passing: p, startedAt: now, wasLoaded: true, isConfirmed: true})
+		t.passing[p.VIP] = append(t.passing[p.VIP], loadedPassing(p, now))
 		t.addPredecessor(p.To, p.VIP)
 	}
 	t.mustListClients = len(found.Passing) > 0
@@ -176,7 +166,7 @@ func (t *Tracker) Update(view View) model.Handovers {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.plannedPrompts, t.duePrompts = append(t.plannedPrompts, t.duePrompts...), nil
-	if t.isIdle() && len(view.From)+len(view.To) == 0 {
+	if t.isIdle() && len(view.Arrivals)+len(view.Departures) == 0 {
 		return model.Handovers{}
 	}
 	now := time.Now()
@@ -211,6 +201,7 @@ func (t *Tracker) state() (state model.Handovers) {
 		state.Keeping = append(state.Keeping, kept.Keeping)
 	}
 	slices.SortFunc(state.Keeping, func(a, b model.Keeping) int { return a.VIP.Compare(b.VIP) })
+
 	for vip, all := range t.passing {
 		for _, p := range all {
 			item := p.Passing
@@ -222,6 +213,7 @@ func (t *Tracker) state() (state model.Handovers) {
 		}
 	}
 	slices.SortFunc(state.Passing, model.Passing.Compare)
+
 	for _, addr := range slices.SortedFunc(maps.Keys(t.predecessors), netip.Addr.Compare) {
 		state.Predecessors = append(state.Predecessors, model.Predecessor{Addr: addr})
 	}
@@ -232,7 +224,7 @@ func (t *Tracker) state() (state model.Handovers) {
 func (t *Tracker) Keeps(vip netip.Addr) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.keeping[vip] != nil && !t.keeping[vip].Ending
+	return t.keeping[vip] != nil && t.keeping[vip].phase != ending
 }
 
 // LastDeadline returns until when this node finishes the connections of any VIP, or the zero time.
@@ -252,7 +244,7 @@ func (t *Tracker) Report() (report model.HandoverReport) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for vip, kept := range t.keeping {
-		if kept.isOpen && !kept.Ending && !kept.Unconfirmed {
+		if kept.isOpen && kept.phase == confirmed {
 			report.Keeping = append(report.Keeping, model.KeptVIP{VIP: vip, Until: kept.Until.Add(-keepLonger).UTC().Truncate(time.Second)})
 		}
 	}
@@ -261,6 +253,7 @@ func (t *Tracker) Report() (report model.HandoverReport) {
 			report.Passing = append(report.Passing, vip)
 		}
 	}
+
 	slices.SortFunc(report.Keeping, func(a, b model.KeptVIP) int { return a.VIP.Compare(b.VIP) })
 	slices.SortFunc(report.Passing, netip.Addr.Compare)
 	report.Truncated = max(len(report.Keeping), len(report.Passing)) > maxReported
@@ -280,12 +273,14 @@ func (t *Tracker) Run(ctx context.Context) {
 			wake = nil
 		}
 		t.mu.Unlock()
+
 		select {
 		case <-ctx.Done():
 			return
 		case <-wake:
 		case <-next:
 		}
+
 		kept, gaveUp, passed := t.checkKeeping(ctx), t.checkBackends(ctx), t.checkPassing(ctx)
 		if kept || gaveUp || passed {
 			t.config.Notify()

@@ -120,7 +120,7 @@ func addresses(first string, count int) (all []netip.Addr) {
 // holding returns the view of a node that has just got some VIPs from the old holder, which reports all handovers.
 func holding(vips ...netip.Addr) View {
 	view := View{
-		From: map[netip.Addr]netip.Addr{}, Holder: func(netip.Addr) string { return "new" },
+		Holder: func(netip.Addr) string { return "new" },
 		Peer: func(netip.Addr) Peer {
 			return Peer{Node: "old", Alive: true, OnLink: true, Report: model.HandoverReport{Truncated: true}}
 		},
@@ -128,7 +128,7 @@ func holding(vips ...netip.Addr) View {
 	for _, addr := range vips {
 		view.VIPs = append(view.VIPs, model.Serving(model.VirtualService{Frontend: model.Frontend{Addr: addr, Port: 80, Proto: model.TCP}})...)
 		view.Bindings = append(view.Bindings, model.Binding{Addr: addr})
-		view.From[addr] = oldHolder
+		view.Arrivals = append(view.Arrivals, Move{VIP: addr, Peer: oldHolder})
 	}
 	return view
 }
@@ -257,7 +257,7 @@ func TestOldHoldersNeverShareAService(t *testing.T) {
 	runOnNode(t, func(t *testing.T, n *fakeNode) {
 		n.Update(holding(vip))
 		view := holding(vip, otherVIP)
-		view.From = map[netip.Addr]netip.Addr{otherVIP: netip.MustParseAddr("192.0.130.1")}
+		view.Arrivals = []Move{{VIP: otherVIP, Peer: netip.MustParseAddr("192.0.130.1")}}
 		if state := n.Update(view); len(state.Passing) != 1 || state.Passing[0].VIP != vip || len(state.Predecessors) != 1 {
 			t.Errorf("the state is %+v", state)
 		}
@@ -268,9 +268,9 @@ func TestEachNewHolderHasItsOwnSlot(t *testing.T) {
 	runOnNode(t, func(t *testing.T, n *fakeNode) {
 		vips := addresses("172.16.0.1", model.SuccessorSlots+1)
 		view := holding(vips...)
-		view.From, view.To, view.Leaving = nil, map[netip.Addr]netip.Addr{}, model.SetOf(vips)
+		view.Arrivals, view.Leaving = nil, model.SetOf(vips)
 		for i, successor := range addresses("192.0.2.1", len(vips)) {
-			view.To[vips[i]] = successor
+			view.Departures = append(view.Departures, Move{VIP: vips[i], Peer: successor})
 		}
 		keeping := n.Update(view).Keeping
 		slots := model.SetOf(model.Map(keeping, func(k model.Keeping) int { return k.Slot }))
@@ -297,7 +297,7 @@ func TestAHandoverThatTheOldHolderDoesNotReport(t *testing.T) {
 				view := holding(vip)
 				view.Peer, view.LacksAPI = func(netip.Addr) Peer { return test.old }, test.lacksAPI
 				n.Update(view)
-				view.From = nil
+				view.Arrivals = nil
 				for range cmp.Or(test.endsIn, 2*absentFor)/recheckEvery + 1 {
 					n.after(recheckEvery)
 					n.Update(view)
@@ -351,7 +351,7 @@ func TestAnOldHolderGivesUpOnlyTheBackendsThatItCannotReach(t *testing.T) {
 				})
 				f := model.Frontend{Addr: vip, Port: rangePort, Proto: model.TCP}
 				view := holding()
-				view.To = map[netip.Addr]netip.Addr{vip: netip.MustParseAddr("192.0.2.2")}
+				view.Departures = []Move{{VIP: vip, Peer: netip.MustParseAddr("192.0.2.2")}}
 				view.VIPs = model.VIPs{{
 					Addr: vip, PortRanges: []model.PortRange{{Frontend: f, Last: rangePort + 9, Leader: f}},
 					VirtualServices: []model.VirtualService{{Frontend: f}, {Frontend: f.Range(), Backends: []model.Backend{{Addr: sound}, {Addr: other}}}},
@@ -381,7 +381,7 @@ func TestARestartedSpeakerWaitsForItsVIP(t *testing.T) {
 			t.Fatal(err)
 		}
 		view := holding(vip)
-		view.From, view.Bindings = nil, nil
+		view.Arrivals, view.Bindings = nil, nil
 		if state := n.Update(view); len(state.Passing) != 1 {
 			t.Errorf("at the start the state is %+v", state)
 		}
