@@ -10,17 +10,27 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/fairlead/fairlead/e2e/lab/topology"
+	"github.com/fairlead/fairlead/pkg/election"
 )
 
 // pauseModes has one mode for each column of the manual's table. A paused holder must react within about a second, and all nodes
 // of a lab share one CPU. With all modes, their reconciles take several seconds.
-var pauseModes = slices.DeleteFunc(slices.Clone(layer2Modes), func(m mode) bool {
-	return !slices.Contains([]string{"masquerade", "transparent", "local", "direct", "service-proxy", "proxy-protocol"}, m.name)
-})
+var pauseModes = layer2ModesNamed("masquerade", "transparent", "local", "direct", "service-proxy", "proxy-protocol")
+
+func layer2ModesNamed(names ...string) []mode {
+	return slices.DeleteFunc(slices.Clone(layer2Modes), func(m mode) bool { return !slices.Contains(names, m.name) })
+}
 
 // TestPause needs a quiet machine.
 func TestPause(t *testing.T) {
 	layer2SiteWith(t, pauseModes).play([]operation{{"holder paused", pauseHolder}})
+}
+
+// TestPauseWithDefaults needs a lab with the default failover timeout, and has so few VIPs that it can run in CI.
+func TestPauseWithDefaults(t *testing.T) {
+	r := layer2SiteWith(t, layer2ModesNamed("masquerade", "transparent", "local"))
+	r.failoverTimeout = election.DefaultFailoverTimeout
+	r.play([]operation{{"holder paused", pauseUntilFailover}})
 }
 
 // pauseHolder lets the holder's switch port pass nothing, as for a paused virtual machine. The first pause is shorter than this
@@ -28,7 +38,10 @@ func TestPause(t *testing.T) {
 func pauseHolder(r *run) {
 	r.pausePort("n1", 1600*time.Millisecond)
 	r.checkUntil("the holder has paused", recovered())
+	pauseUntilFailover(r)
+}
 
+func pauseUntilFailover(r *run) {
 	epoch := r.epochOf("n1")
 	r.until(func() error {
 		if r.pausePort("n1", r.failoverTimeout+600*time.Millisecond); r.epochOf("n1") == epoch {
