@@ -1,9 +1,7 @@
 package tickle
 
 import (
-	"context"
 	"net/netip"
-	"slices"
 	"time"
 
 	"github.com/fairlead/fairlead/pkg/model"
@@ -17,9 +15,6 @@ import (
 // therefore sends the client's response to this node, which forwards the response to the holder. The holder's next
 // packet corrects the fabric.
 
-// bindWithin is how long a node that has just become the holder may need to check the address for conflicts and bind it.
-const bindWithin = 500 * time.Millisecond
-
 // Lost is like Released, for VIPs in Layer 2 mode that left without a transfer, or may have left while no speaker ran.
 // Their clients on other hosts get tickle ACKs too.
 func (t *Tickler) Lost(vips ...*model.VIP) { t.addReleases(vips, true) }
@@ -30,39 +25,14 @@ func hangsAfterFailover(vip *model.VIP, c model.Connection) bool {
 	return vip != nil && !c.DNAT && !vip.UsesServiceProxy(c.Frontend())
 }
 
-// sendAfterFailover tickles the clients of each VIP as soon as a node can answer them. The answering node may be this
-// node. Its clients need tickles too, because this node flushed their connections while another node held the VIP.
-func (b *clientBatch) sendAfterFailover(ctx context.Context) {
-	isServed := func(vip netip.Addr) bool { return b.holderAnswers(vip) || b.keepsServingVIP(vip) }
-	sleep(ctx, b.LateReplies)
-	b.sendOnceReady(ctx, isServed, isServed)
+// afterFailover is the schedule for clients of a VIP that this node has lost. The node that answers them may be this one,
+// because it flushed their connections while another node held the VIP.
+func (t *Tickler) afterFailover() schedule {
+	isServed := func(vip netip.Addr) bool { return t.holderAnswers(vip) || t.keepsServingVIP(vip) }
+	return schedule{notBefore: time.Now().Add(t.LateReplies), ready: isServed, allowed: isServed}
 }
 
 // holderAnswers reports whether another node would answer the clients of a VIP in Layer 2 mode.
 func (t *Tickler) holderAnswers(vip netip.Addr) bool {
 	return t.ReachesHolder(vip) && !t.HolderLacksVIP(vip)
-}
-
-// sendOnceReady is like send, but holds back the clients of each VIP until ready returns true for it. They wait again if
-// that is no longer so after their tickle ACKs.
-func (b *clientBatch) sendOnceReady(ctx context.Context, ready, allowed func(vip netip.Addr) bool) {
-	waiting, bindWait := b.clients, time.Duration(0)
-	pollUntil(ctx, func() bool {
-		isReady := model.Memoize(ready)
-		b.clients = nil
-		waiting = slices.DeleteFunc(waiting, func(c client) bool {
-			if !isReady(c.frontend.Addr()) {
-				return false
-			}
-			b.clients = append(b.clients, c)
-			return true
-		})
-		if len(b.clients) > 0 {
-			sleep(ctx, bindWait)
-			b.send(ctx, allowed)
-			waiting = append(waiting, b.clientsToRepeat(ready)...)
-		}
-		bindWait = bindWithin
-		return len(waiting) == 0
-	})
 }

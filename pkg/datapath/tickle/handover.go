@@ -4,7 +4,6 @@ import (
 	"context"
 	"net/netip"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/fairlead/fairlead/pkg/model"
@@ -12,35 +11,20 @@ import (
 
 // Prompt sends tickle ACKs to the clients of some connections. cause is for the log.
 func (t *Tickler) Prompt(cause string, connections []model.Connection) {
-	b := &clientBatch{Tickler: t, cause: cause}
+	b := t.newNotice(cause)
 	for _, c := range connections {
 		b.add(c)
 	}
 	t.prompts.add(b)
 }
 
-func (t *Tickler) handlePrompts(ctx context.Context, batches []*clientBatch) {
-	for _, b := range batches {
-		b.sendInBackground(ctx, func() { b.sendPrompts(ctx) })
-	}
-}
-
-// sendPrompts tickles the batch's clients. A failed link ends a handover, and also loses the tickles. So the clients on
+// handlePrompts starts the notices of Prompt. A failed link ends a handover, and also loses the tickles. So the clients on
 // a link where no host answers are tickled again when one does.
-func (b *clientBatch) sendPrompts(ctx context.Context) {
-	isReady := func(vip netip.Addr) bool { return !b.carries(vip) || b.linkWorks(ctx, vip) }
-	wasReady := model.Memoize(isReady)
-	var check sync.WaitGroup
-	check.Go(func() { // it must not delay the tickles
-		for _, c := range b.clients {
-			wasReady(c.frontend.Addr())
-		}
-	})
-	b.send(ctx, b.mayTickle)
-	check.Wait()
-
-	b.clients = b.clientsToRepeat(wasReady)
-	b.sendOnceReady(ctx, isReady, b.mayTickle)
+func (t *Tickler) handlePrompts(ctx context.Context, notices []*notice) {
+	isReady := func(vip netip.Addr) bool { return !t.carries(vip) || t.linkWorks(ctx, vip) }
+	for _, n := range notices {
+		n.start(ctx, schedule{sendsAtOnce: true, ready: isReady, allowed: t.mayTickle})
+	}
 }
 
 // linkCheckLasts is how long the result of a link's probe counts for all its VIPs. It limits the rate of ARP requests.
@@ -79,7 +63,7 @@ func (t *Tickler) linkWorks(ctx context.Context, vip netip.Addr) bool {
 func (t *Tickler) Remind(vips ...*model.VIP) { t.reminders.add(vips...) }
 
 func (t *Tickler) handleReminders(ctx context.Context, vips []*model.VIP) {
-	b := &clientBatch{Tickler: t, cause: "a VIP moved, and the new holder has passed no packet of the connections to this node"}
+	b := t.newNotice("a VIP moved, and the new holder has passed no packet of the connections to this node")
 	isLocal := t.localClientMatcher(ctx)
 	ports := map[netip.Addr][]model.PortRange{}
 	for _, vip := range vips {
@@ -91,5 +75,5 @@ func (t *Tickler) handleReminders(ctx context.Context, vips []*model.VIP) {
 			b.add(c)
 		}
 	})
-	b.sendInBackground(ctx, func() { b.send(ctx, t.mayTickleAsOldHolder) })
+	b.start(ctx, schedule{allowed: t.mayTickleAsOldHolder})
 }

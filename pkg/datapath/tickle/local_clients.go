@@ -1,7 +1,6 @@
 package tickle
 
 import (
-	"cmp"
 	"context"
 	"net/netip"
 	"slices"
@@ -50,16 +49,14 @@ func (t *Tickler) handleReleases(ctx context.Context, releases []release) {
 			lost[r.vip.Addr] = r.vip
 		}
 	}
-	b := &clientBatch{Tickler: t, cause: "a VIP moved away from this node, and clients on this node were connected to it"}
-	remote := &clientBatch{Tickler: t, cause: "a VIP left this node without a handover"}
-	masqueraded := &clientBatch{Tickler: t, cause: "a VIP left this node, which has masqueraded connections of a port in forwarding mode Transparent"}
+	b := t.newNotice("a VIP moved away from this node, and clients on this node were connected to it")
+	remote := t.newNotice("a VIP left this node without a handover")
+	masqueraded := t.newNotice("a VIP left this node, which has masqueraded connections of a port in forwarding mode Transparent")
 	isLocal := t.localClientMatcher(ctx)
-	used := map[netip.Addr]bool{}
 	vips := model.VIPs(model.Sorted(model.Map(releases, func(r release) *model.VIP { return r.vip }), (*model.VIP).Compare))
 	t.eachNATedConnection(ctx, vips, func(c model.Connection) {
 		if isLocal(c) && !isDNATedByKubeProxy(c) {
 			b.add(c)
-			used[c.To.Addr()] = true
 		}
 		if !isLocal(c) && hangsAfterFailover(lost[c.To.Addr()], c) {
 			remote.add(c)
@@ -68,20 +65,19 @@ func (t *Tickler) handleReleases(ctx context.Context, releases []release) {
 			masqueraded.add(c)
 		}
 	})
-	remote.sendInBackground(ctx, func() { remote.sendAfterFailover(ctx) })
-	masqueraded.sendInBackground(ctx, func() { masqueraded.sendAfterFlush(ctx) })
-	b.sendInBackground(ctx, func() {
-		sleep(ctx, t.LateReplies)
-		pollUntil(ctx, func() bool { return t.anyVIPIsServed(used) })
-		// Skip the VIPs that are still local addresses of this node. Such a VIP may have moved back, or the node may
-		// keep the address because it is a DSR backend or runs kube-proxy in ipvs mode.
-		isGone := model.Memoize(func(vip netip.Addr) bool { return t.ServedElsewhere(vip) && !t.Kernel.IsLocal(vip) })
-		b.removeIf(func(c client) bool { return !isGone(c.frontend.Addr()) })
-		// Do not destroy the sockets of Fairlead's PROXY protocol relay. The relay would react by sending its clients
-		// resets from a VIP that this node no longer has, and these clients have already been prompted to reconnect.
-		b.destroySockets(ctx, func(s model.Socket) bool { return s.User == model.RelayUser })
-		b.deleteConntrackEntries()
-		b.send(ctx, isGone)
+	remote.start(ctx, t.afterFailover())
+	masqueraded.start(ctx, schedule{notBefore: time.Now().Add(afterFlush), allowed: t.ServedElsewhere})
+	b.start(ctx, schedule{
+		notBefore: time.Now().Add(t.LateReplies),
+		waitFor:   func(vip netip.Addr) bool { return t.servesVIP(vip) || t.ServedElsewhere(vip) },
+		// A VIP is still a local address if it has returned, on a DSR backend, and with kube-proxy in ipvs mode.
+		needless: func(vip netip.Addr) bool { return !t.ServedElsewhere(vip) || t.Kernel.IsLocal(vip) },
+		prepare: func() {
+			// The PROXY protocol relay would send its clients resets from a VIP that this node no longer has.
+			b.destroySockets(ctx, func(s model.Socket) bool { return s.User == model.RelayUser })
+			b.deleteConntrackEntries()
+		},
+		allowed: func(netip.Addr) bool { return true },
 	})
 }
 
@@ -90,26 +86,6 @@ func (t *Tickler) handleReleases(ctx context.Context, releases []release) {
 func isDNATedByKubeProxy(c model.Connection) bool {
 	vip := c.To.Addr()
 	return c.DNAT && c.Backend.Addr() != vip && c.Client.Addr() != vip
-}
-
-func (t *Tickler) anyVIPIsServed(vips map[netip.Addr]bool) bool {
-	for vip := range vips {
-		if t.servesVIP(vip) || t.ServedElsewhere(vip) {
-			return true
-		}
-	}
-	return false
-}
-
-// deleteConntrackEntries deletes the conntrack entries of the batch's clients. These entries expect replies from the backend's
-// address, so they would not match a tickle ACK from the VIP.
-func (b *clientBatch) deleteConntrackEntries() {
-	if len(b.clients) == 0 {
-		return
-	}
-	listed := model.SetOf(b.clients)
-	err := b.Kernel.Forget(func(c model.Connection) bool { return c.Backend != c.To && listed[client{c.Client, c.To}] })
-	b.err = cmp.Or(b.err, err)
 }
 
 type vipArrival struct {
@@ -127,7 +103,7 @@ func (t *Tickler) Arrived(vips []netip.Addr, connections []model.Connection) {
 
 func (t *Tickler) handleArrivals(ctx context.Context, arrivals []vipArrival) {
 	sleep(ctx, afterArrival-time.Since(arrivals[0].at))
-	b := &clientBatch{Tickler: t, cause: "a VIP moved to this node, and clients on this node were connected to it"}
+	b := t.newNotice("a VIP moved to this node, and clients on this node were connected to it")
 	isLocal := t.localClientMatcher(ctx)
 	withSNAT := map[netip.Addr]bool{}
 	for _, a := range append(arrivals, t.arrivals.take()...) {
@@ -143,25 +119,10 @@ func (t *Tickler) handleArrivals(ctx context.Context, arrivals []vipArrival) {
 		}
 	}
 	// Connections from the VIP itself did not go through the previous holder, so they need no tickle ACK.
-	b.removeIf(client.hasVIPAsSource)
-	b.sendInBackground(ctx, func() {
-		b.refreshIPv6Routes()
-		b.send(ctx, t.servesVIP)
-	})
+	b.drop(recipient.hasVIPAsSource)
+	b.start(ctx, schedule{prepare: b.refreshIPv6Routes, allowed: t.servesVIP})
 	if len(withSNAT) > 0 {
 		t.wg.Go(func() { t.keepIdleConnections(ctx, withSNAT) })
-	}
-}
-
-// refreshIPv6Routes makes this node's IPv6 sockets look up their route to the VIP again. With their cached route, they would send
-// their responses to the tickle ACKs to the node that had the VIP before.
-func (b *clientBatch) refreshIPv6Routes() {
-	isProgram, done := model.Memoize(b.Kernel.IsLocal), map[netip.Addr]bool{}
-	for _, c := range b.clients {
-		if vip := c.frontend.Addr(); vip.Is6() && !done[vip] && isProgram(c.addr.Addr()) {
-			done[vip] = true
-			b.err = cmp.Or(b.err, b.Kernel.Reroute(vip))
-		}
 	}
 }
 
