@@ -110,7 +110,7 @@ func (n *notice) start(ctx context.Context, s schedule) {
 
 // send tickles the clients as the schedule says. Once the context has ended, it skips all waits and sends one round.
 func (n *notice) send(ctx context.Context, s schedule) {
-	sleep(ctx, time.Until(s.notBefore))
+	model.Sleep(ctx, time.Until(s.notBefore))
 	if s.waitFor != nil {
 		pollUntil(ctx, func() bool { return slices.ContainsFunc(n.clients, byVIP(s.waitFor)) })
 	}
@@ -155,7 +155,7 @@ func (n *notice) sendWhenReady(ctx context.Context, waiting []recipient, s sched
 		due := selectClients(waiting, isReady)
 		waiting = slices.DeleteFunc(waiting, isReady)
 		if len(due) > 0 {
-			sleep(ctx, bindWait)
+			model.Sleep(ctx, bindWait)
 			n.sendRounds(ctx, due, s.allowed)
 			waiting = append(waiting, slices.DeleteFunc(due, byVIP(s.ready))...)
 		}
@@ -167,7 +167,7 @@ func (n *notice) sendWhenReady(ctx context.Context, waiting []recipient, s sched
 func (n *notice) sendRounds(ctx context.Context, clients []recipient, allowed func(vip netip.Addr) bool) {
 	next := time.Now()
 	for round := range rounds {
-		sleep(ctx, time.Until(next))
+		model.Sleep(ctx, time.Until(next))
 		if round > 0 && ctx.Err() != nil {
 			return
 		}
@@ -175,7 +175,7 @@ func (n *notice) sendRounds(ctx context.Context, clients []recipient, allowed fu
 		next = time.Now().Add(roundEvery)
 		for burst := range slices.Chunk(clients, packetsAtOnce) {
 			sent := n.sendBurst(burst, byVIP(allowed))
-			sleep(ctx, n.rateLimiter.ReserveN(time.Now(), sent).Delay())
+			model.Sleep(ctx, n.rateLimiter.ReserveN(time.Now(), sent).Delay())
 		}
 	}
 }

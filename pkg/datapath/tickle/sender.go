@@ -15,13 +15,13 @@ import (
 // default size, one unreachable client could block the packets to all others.
 const sendBuffer = 8 << 20
 
-// Sender sends tickle ACKs through raw sockets, which it opens on first use. The sockets do not receive packets.
+// Sender sends tickles through raw sockets, which it opens on first use. The sockets do not receive packets.
 type Sender struct {
 	mu      sync.Mutex
 	sockets map[int]int // by address family
 }
 
-// Send sends one tickle ACK to a client. It passes the source address to the route lookup, because a VIP may have its
+// Send sends one tickle to a client. It passes the source address to the route lookup, because a VIP may have its
 // own gateway.
 func (s *Sender) Send(from, to netip.AddrPort) error {
 	s.mu.Lock()
@@ -63,16 +63,19 @@ func (s *Sender) open(family int) (int, error) {
 	if socket, isOpen := s.sockets[family]; isOpen {
 		return socket, nil
 	}
+
 	socket, err := unix.Socket(family, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, unix.IPPROTO_RAW)
 	if err != nil {
 		return 0, err
 	}
+
 	// The error is ignored: a user namespace does not allow this option, and the socket also works without it.
 	_ = unix.SetsockoptInt(socket, unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, sendBuffer)
 	if family == unix.AF_INET6 {
 		// Allow a source address that is not local. If this option cannot be set, Sendmsg reports the error.
 		_ = unix.SetsockoptInt(socket, unix.SOL_IPV6, unix.IPV6_FREEBIND, 1)
 	}
+
 	if s.sockets == nil {
 		s.sockets = map[int]int{}
 	}
