@@ -31,7 +31,7 @@ type moves struct {
 	datapath *datapath.Datapath
 
 	handovers *handover.Tracker
-	tickles   *clientReconnectNotifier
+	tickles   *tickles
 	reboot    rebootState
 	// arrivedVIPs and failedHolders are the fields Arriving and FailedHolders of plan.Snapshot.
 	arrivedVIPs   map[string]bool
@@ -42,7 +42,7 @@ type moves struct {
 
 func newMoves(s *shared, v *view, path *datapath.Datapath, drains *drain.Tracker) *moves {
 	m := &moves{shared: s, view: v, datapath: path}
-	m.tickles = newClientReconnectNotifier(s.config, s.newLocator(), drains, s.timeLeftToAnnounceVIPs, s.notify)
+	m.tickles = newTickles(s.config, s.newLocator(), drains, s.timeLeftToAnnounceVIPs, s.notify)
 	m.handovers = m.newHandoverTracker()
 	if m.tickles != nil {
 		path.Arrived = m.tickles.tickler.Arrived
@@ -79,7 +79,7 @@ func (m *moves) loadHandovers(ctx context.Context) {
 	}
 }
 
-// start does not start the tickles, which outlive the other goroutines (clientReconnectNotifier.start).
+// start does not start the tickles, which outlive the other goroutines (tickles.start).
 func (m *moves) start(ctx context.Context, work *sync.WaitGroup) {
 	runEach(ctx, work, m.handovers.Run)
 }

@@ -22,10 +22,10 @@ import (
 // speaker has learned that the VIP is moving to that node.
 const gratuitousARPMaxAge = time.Second
 
-// clientReconnectNotifier prompts the idle TCP clients of a VIP to reconnect when the VIP moves to another node. It
+// tickles prompts the idle TCP clients of a VIP to reconnect when the VIP moves to another node. It
 // detects the moves, and tickle.Tickler sends the TCP ACK segments that prompt the clients. The notifier is nil if this
 // feature is off, and the methods that other types call then do nothing.
-type clientReconnectNotifier struct {
+type tickles struct {
 	tickler                *tickle.Tickler
 	vipLocator             vipLocator
 	timeLeftToAnnounceVIPs func() time.Duration
@@ -42,14 +42,14 @@ type clientReconnectNotifier struct {
 	lastGratuitousARPTimeByVIP map[netip.Addr]time.Time
 }
 
-func newClientReconnectNotifier(
+func newTickles(
 	config Config, locator vipLocator, drains *drain.Tracker, remainingAnnounceTime func() time.Duration, notify func(),
-) *clientReconnectNotifier {
+) *tickles {
 	if config.Kernel.Tickles == nil {
 		return nil
 	}
 
-	t := &clientReconnectNotifier{
+	t := &tickles{
 		vipLocator: locator, timeLeftToAnnounceVIPs: remainingAnnounceTime, requestReconcile: notify,
 		lastGratuitousARPTimeByVIP: map[netip.Addr]time.Time{},
 	}
@@ -66,7 +66,7 @@ func newClientReconnectNotifier(
 // start starts the goroutine that prompts idle TCP clients to reconnect. The goroutine runs until `stop` is called,
 // even if the context ends. The speaker calls `stop` last, because clients must also be prompted while it withdraws its
 // VIPs.
-func (t *clientReconnectNotifier) start(ctx context.Context) (stop func()) {
+func (t *tickles) start(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	var work sync.WaitGroup
 	if t != nil {
@@ -78,15 +78,15 @@ func (t *clientReconnectNotifier) start(ctx context.Context) (stop func()) {
 	}
 }
 
-func (t *clientReconnectNotifier) interfaceOfVIP(vip netip.Addr) string {
+func (t *tickles) interfaceOfVIP(vip netip.Addr) string {
 	return t.vipLocator.vipStates.findCommittedRow(viprequest.VIPName(vip)).planOrEmpty().Interface()
 }
 
-func (t *clientReconnectNotifier) kernelConfigOfVIP(vip netip.Addr) *model.VIP {
+func (t *tickles) kernelConfigOfVIP(vip netip.Addr) *model.VIP {
 	return t.vipLocator.vipStates.findCommittedRow(viprequest.VIPName(vip)).planOrEmpty().State
 }
 
-func (t *clientReconnectNotifier) kernelConfigOfServedVIP(vip netip.Addr) *model.VIP {
+func (t *tickles) kernelConfigOfServedVIP(vip netip.Addr) *model.VIP {
 	if r := t.vipLocator.vipStates.findCommittedRow(viprequest.VIPName(vip)); r.isServedByThisNode() && !t.allVIPsWithdrawn.Load() {
 		return r.planOrEmpty().State
 	}
@@ -99,13 +99,13 @@ func (t *clientReconnectNotifier) kernelConfigOfServedVIP(vip netip.Addr) *model
 // In Layer 2 mode, the result is false once this node's permission to announce VIPs has expired. The election grants
 // that permission for a few seconds at a time. When it expires, the kernel removes the VIP by itself, even if the
 // reconcile loop hangs.
-func (t *clientReconnectNotifier) areClientsMovingToOtherNode(vip netip.Addr) bool {
+func (t *tickles) areClientsMovingToOtherNode(vip netip.Addr) bool {
 	d := t.vipLocator.vipStates.vipMoveFromSnapshot(vip)
 	return d.inProgress() && (d.isBGPMove || t.timeLeftToAnnounceVIPs() > 0)
 }
 
 // onGratuitousARP handles a gratuitous ARP or a neighbor advertisement for a VIP of this node.
-func (t *clientReconnectNotifier) onGratuitousARP(vip netip.Addr) {
+func (t *tickles) onGratuitousARP(vip netip.Addr) {
 	if t == nil {
 		return
 	}
@@ -121,7 +121,7 @@ func (t *clientReconnectNotifier) onGratuitousARP(vip netip.Addr) {
 //
 // The result is `state` plus the removed backends whose connections have not been read from the kernel yet. These
 // backends stay for now, because the speaker must know their connections to prompt the clients to reconnect.
-func (t *clientReconnectNotifier) beforeDatapathApply(state model.NodeState, requeueAfter func(time.Duration)) model.NodeState {
+func (t *tickles) beforeDatapathApply(state model.NodeState, requeueAfter func(time.Duration)) model.NodeState {
 	if t == nil {
 		return state
 	}
@@ -134,7 +134,7 @@ func (t *clientReconnectNotifier) beforeDatapathApply(state model.NodeState, req
 
 // trackVIPMovesToOtherNodes records for each VIP whether it is moving to another node. As soon as the VIP's idle TCP
 // clients may be prompted to reconnect, it tells the tickler about the move.
-func (t *clientReconnectNotifier) trackVIPMovesToOtherNodes(now time.Time, requeueAfter func(time.Duration)) {
+func (t *tickles) trackVIPMovesToOtherNodes(now time.Time, requeueAfter func(time.Duration)) {
 	// Hold the lock until storeSnapshotOfVIPMoves has run. Otherwise onGratuitousARP could miss a new move, and would
 	// not request a reconcile.
 	t.mu.Lock()
@@ -161,7 +161,7 @@ func (t *clientReconnectNotifier) trackVIPMovesToOtherNodes(now time.Time, reque
 
 // notifyTrafficDiverted tells the tickler that client packets for a VIP now reach another node. It does
 // so once for each move of the VIP.
-func (t *clientReconnectNotifier) notifyTrafficDiverted(r *vipStateRow) {
+func (t *tickles) notifyTrafficDiverted(r *vipStateRow) {
 	if !r.moveToOtherNode.reportedTrafficDiverted {
 		r.moveToOtherNode.reportedTrafficDiverted = true
 		t.tickler.Diverted(r.planOrEmpty().State)
@@ -170,7 +170,7 @@ func (t *clientReconnectNotifier) notifyTrafficDiverted(r *vipStateRow) {
 
 // notifyVIPMoved tells the tickler that another node now serves a VIP, so that the VIP's idle TCP clients can be
 // prompted to reconnect. `expectedRemoval` is when this node expects to remove the VIP.
-func (t *clientReconnectNotifier) notifyVIPMoved(r *vipStateRow, expectedRemoval time.Time) {
+func (t *tickles) notifyVIPMoved(r *vipStateRow, expectedRemoval time.Time) {
 	t.notifyTrafficDiverted(r)
 	move := &r.moveToOtherNode
 	move.reportedVIPMoved = true
@@ -180,7 +180,7 @@ func (t *clientReconnectNotifier) notifyVIPMoved(r *vipStateRow, expectedRemoval
 
 // afterDatapathApply tells the tickler, which prompts idle TCP clients to reconnect, about the VIPs that were
 // just removed from this node.
-func (t *clientReconnectNotifier) afterDatapathApply(changed vipStateChanges) {
+func (t *tickles) afterDatapathApply(changed vipStateChanges) {
 	if t == nil {
 		return
 	}
@@ -206,7 +206,7 @@ func (t *clientReconnectNotifier) afterDatapathApply(changed vipStateChanges) {
 
 // beforeWithdrawingAllBGPRoutes starts to prompt the idle TCP clients of all BGP VIPs to reconnect. A stopping speaker
 // calls it before it withdraws the routes of these VIPs.
-func (t *clientReconnectNotifier) beforeWithdrawingAllBGPRoutes() {
+func (t *tickles) beforeWithdrawingAllBGPRoutes() {
 	if t == nil {
 		return
 	}
@@ -223,7 +223,7 @@ func (t *clientReconnectNotifier) beforeWithdrawingAllBGPRoutes() {
 
 // beforeRemovingVIPs marks the moves of all VIPs to other nodes as finished. A stopping speaker must call it before it
 // removes its VIPs from the kernel. `kept` has the names of the VIPs that stay there.
-func (t *clientReconnectNotifier) beforeRemovingVIPs(kept map[string]bool) {
+func (t *tickles) beforeRemovingVIPs(kept map[string]bool) {
 	if t == nil {
 		return
 	}

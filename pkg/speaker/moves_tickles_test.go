@@ -77,7 +77,7 @@ func TestTicklesOnTheLANEndWithTheAnnounceTime(t *testing.T) {
 				isBGPMove: test.routed}}}, rowsAtLastCommit: []*vipStateRow{noRow},
 		}
 		rows.storeSnapshotOfVIPMoves()
-		follower := &clientReconnectNotifier{vipLocator: vipLocator{vipStates: rows}, timeLeftToAnnounceVIPs: func() time.Duration {
+		follower := &tickles{vipLocator: vipLocator{vipStates: rows}, timeLeftToAnnounceVIPs: func() time.Duration {
 			return test.remainingAnnounceTime
 		}}
 		if got := follower.areClientsMovingToOtherNode(vip); got != test.want {
