@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/fairlead/fairlead/pkg/announce/layer2"
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
 	"github.com/fairlead/fairlead/pkg/datapath"
 	"github.com/fairlead/fairlead/pkg/datapath/tickle"
@@ -22,9 +21,8 @@ import (
 // speaker has learned that the VIP is moving to that node.
 const gratuitousARPMaxAge = time.Second
 
-// tickles prompts the idle TCP clients of a VIP to reconnect when the VIP moves to another node. It
-// detects the moves, and tickle.Tickler sends the TCP ACK segments that prompt the clients. The notifier is nil if this
-// feature is off, and the methods that other types call then do nothing.
+// tickles tells the tickle.Tickler when a VIP leaves this node. It is nil if tickles are off, and the methods that other
+// types call then do nothing.
 type tickles struct {
 	tickler                *tickle.Tickler
 	vipLocator             vipLocator
@@ -42,9 +40,7 @@ type tickles struct {
 	lastGratuitousARPTimeByVIP map[netip.Addr]time.Time
 }
 
-func newTickles(
-	config Config, locator vipLocator, drains *drain.Tracker, remainingAnnounceTime func() time.Duration, notify func(),
-) *tickles {
+func newTickles(config Config, locator vipLocator, drains *drain.Tracker, remainingAnnounceTime func() time.Duration, notify func()) *tickles {
 	if config.Kernel.Tickles == nil {
 		return nil
 	}
@@ -63,9 +59,8 @@ func newTickles(
 	return t
 }
 
-// start starts the goroutine that prompts idle TCP clients to reconnect. The goroutine runs until `stop` is called,
-// even if the context ends. The speaker calls `stop` last, because clients must also be prompted while it withdraws its
-// VIPs.
+// start runs the Tickler until `stop` is called, even if the context ends, because a stopping speaker sends tickles while it
+// withdraws its VIPs.
 func (t *tickles) start(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	var work sync.WaitGroup
@@ -109,6 +104,7 @@ func (t *tickles) onGratuitousARP(vip netip.Addr) {
 	if t == nil {
 		return
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.lastGratuitousARPTimeByVIP[vip] = time.Now()
@@ -117,14 +113,13 @@ func (t *tickles) onGratuitousARP(vip netip.Addr) {
 	}
 }
 
-// beforeDatapathApply records which VIPs are moving to other nodes, and returns the state to write to the kernel.
-//
-// The result is `state` plus the removed backends whose connections have not been read from the kernel yet. These
-// backends stay for now, because the speaker must know their connections to prompt the clients to reconnect.
+// beforeDatapathApply records which VIPs are moving to other nodes, and returns the state to write to the kernel. That is
+// `state` plus the removed backends whose clients have not been listed yet.
 func (t *tickles) beforeDatapathApply(state model.NodeState, requeueAfter func(time.Duration)) model.NodeState {
 	if t == nil {
 		return state
 	}
+
 	t.trackVIPMovesToOtherNodes(time.Now(), requeueAfter)
 	vips, again := t.tickler.KeepUntilListed(state.VIPs, state.Handovers)
 	requeueAfter(again)
@@ -132,8 +127,8 @@ func (t *tickles) beforeDatapathApply(state model.NodeState, requeueAfter func(t
 	return state
 }
 
-// trackVIPMovesToOtherNodes records for each VIP whether it is moving to another node. As soon as the VIP's idle TCP
-// clients may be prompted to reconnect, it tells the tickler about the move.
+// trackVIPMovesToOtherNodes records for each VIP whether it is moving to another node. It tells the tickler about
+// the move as soon as tickles may be sent.
 func (t *tickles) trackVIPMovesToOtherNodes(now time.Time, requeueAfter func(time.Duration)) {
 	// Hold the lock until storeSnapshotOfVIPMoves has run. Otherwise onGratuitousARP could miss a new move, and would
 	// not request a reconcile.
@@ -168,8 +163,8 @@ func (t *tickles) notifyTrafficDiverted(r *vipStateRow) {
 	}
 }
 
-// notifyVIPMoved tells the tickler that another node now serves a VIP, so that the VIP's idle TCP clients can be
-// prompted to reconnect. `expectedRemoval` is when this node expects to remove the VIP.
+// notifyVIPMoved tells the tickler that another node now serves a VIP. `expectedRemoval` is when this node expects to
+// remove the VIP.
 func (t *tickles) notifyVIPMoved(r *vipStateRow, expectedRemoval time.Time) {
 	t.notifyTrafficDiverted(r)
 	move := &r.moveToOtherNode
@@ -178,8 +173,7 @@ func (t *tickles) notifyVIPMoved(r *vipStateRow, expectedRemoval time.Time) {
 	t.tickler.Moved(tickle.Move{VIP: r.planOrEmpty().State, Since: move.startedAt, Until: expectedRemoval, Tickled: move.tickled})
 }
 
-// afterDatapathApply tells the tickler, which prompts idle TCP clients to reconnect, about the VIPs that were
-// just removed from this node.
+// afterDatapathApply tells the tickler about the VIPs that were just removed from this node.
 func (t *tickles) afterDatapathApply(changed vipStateChanges) {
 	if t == nil {
 		return
@@ -204,12 +198,12 @@ func (t *tickles) afterDatapathApply(changed vipStateChanges) {
 	t.tickler.Lost(lost...)
 }
 
-// beforeWithdrawingAllBGPRoutes starts to prompt the idle TCP clients of all BGP VIPs to reconnect. A stopping speaker
-// calls it before it withdraws the routes of these VIPs.
+// beforeWithdrawingAllBGPRoutes reports all BGP VIPs as moved. A stopping speaker calls it before it withdraws their routes.
 func (t *tickles) beforeWithdrawingAllBGPRoutes() {
 	if t == nil {
 		return
 	}
+
 	now := time.Now()
 	for _, r := range t.vipLocator.vipStates.oldAndNewRows() {
 		if r.kernelAcceptsBGPTraffic && !r.moveToOtherNode.reportedVIPMoved {
@@ -227,122 +221,16 @@ func (t *tickles) beforeRemovingVIPs(kept map[string]bool) {
 	if t == nil {
 		return
 	}
+
 	t.allVIPsWithdrawn.Store(true)
 	for _, r := range t.vipLocator.vipStates.oldAndNewRows() {
 		r.moveToOtherNode = vipMoveToOtherNode{}
 	}
 	t.vipLocator.vipStates.storeSnapshotOfVIPMoves()
+
 	for _, r := range t.vipLocator.vipStates.lastCommittedRows() {
 		if r.isServedByThisNode() && !kept[r.vip.Name] {
 			t.tickler.Released(r.planOrEmpty().State)
 		}
 	}
-}
-
-const (
-	// transferDuration is the time from the first to the third gratuitous ARP of a VIP's new holder. The third one ends
-	// a transfer.
-	transferDuration = 2 * layer2.BurstInterval
-	// A node that gives up a VIP waits for the gratuitous ARP of the new holder, but some network fabrics do not
-	// forward it. So after newHolderARPTimeout, the node asks the election whether another node serves the VIP. It asks
-	// again every newHolderPollInterval, until newHolderPollTimeout has passed.
-	newHolderARPTimeout, newHolderPollInterval, newHolderPollTimeout = 1500 * time.Millisecond, 500 * time.Millisecond, 10 * time.Second
-)
-
-// vipMoveToOtherNode describes the period in which a VIP is still on this node while its clients are moving to another
-// node. The zero value means that the VIP is not moving.
-type vipMoveToOtherNode struct {
-	startedAt time.Time
-	// isBGPMove is true if routers are switching to another node, and false for a transfer in Layer 2 mode.
-	isBGPMove bool
-	// These fields are true once the methods Diverted and Moved of tickle.Tickler have been called for this move. They
-	// ensure that each method is called only once. The Tickler prompts the idle TCP clients of a moved VIP to
-	// reconnect.
-	reportedTrafficDiverted, reportedVIPMoved bool
-	// tickled is tickle.Move.Tickled. It is nil until the move is reported.
-	tickled *atomic.Bool
-}
-
-func (d vipMoveToOtherNode) hasTickledClients() bool { return d.tickled != nil && d.tickled.Load() }
-
-func (d vipMoveToOtherNode) inProgress() bool { return !d.startedAt.IsZero() }
-
-// detectVIPMoveToOtherNode returns the move of a VIP away from this node, whether it is already in progress or starts
-// now. It returns the zero value if the VIP is not moving. `previous` is the VIP's state after the previous reconcile.
-func detectVIPMoveToOtherNode(previous, current *vipStateRow, now time.Time) vipMoveToOtherNode {
-	known := current.moveToOtherNode.inProgress()
-	onLAN := current.mayBeLeavingThisNode && previous.boundInterface != ""
-	mayLoseRouters := known || previous.candidateNodes != current.candidateNodes || previous.bgpRoute != current.bgpRoute
-	staysRouted := previous.kernelAcceptsBGPTraffic && current.bgpRoute.Served
-	byBGP := staysRouted && mayLoseRouters && current.bgpRoute.IsOutranked(current.candidateNodes)
-
-	switch {
-	case !onLAN && !byBGP:
-		return vipMoveToOtherNode{}
-	case known:
-		return current.moveToOtherNode
-	case onLAN || !previous.bgpRoute.IsOutranked(previous.candidateNodes):
-		return vipMoveToOtherNode{startedAt: now, isBGPMove: !onLAN}
-	}
-	return vipMoveToOtherNode{}
-}
-
-// expectedUnbindTime returns when this node expects to remove this VIP, which is moving to another node.
-// `newHolderARPAt` is when the gratuitous ARP of the other node arrived, or zero.
-//
-// The caller uses the result to prompt the VIP's idle TCP clients to reconnect. The result is the zero time while it is
-// too early for that.
-//
-// In Layer 2 mode the estimate assumes a transfer, which takes transferDuration. If this node gives the VIP up
-// because another node has it too, the removal comes slightly sooner: after election.Timing.TransferMin and one ARP or
-// NDP probe.
-func (r *vipStateRow) expectedUnbindTime(now, newHolderARPAt time.Time, locator vipLocator) time.Time {
-	d := r.moveToOtherNode
-	switch {
-	// With BGP, clients may be prompted to reconnect as soon as this node has withdrawn its route. A cordoned node may
-	// never withdraw the route, because it only makes the route less preferred. So clients may also be prompted after
-	// tickle.SlowReplies, which gives the backends time to send their pending replies.
-	case d.isBGPMove && (r.bgpRoute.IsEnding() || now.Sub(d.startedAt) >= tickle.SlowReplies):
-		return now.Add(routing.WithdrawGrace)
-	case d.isBGPMove:
-	case !newHolderARPAt.IsZero():
-		return newHolderARPAt.Add(transferDuration)
-	case now.Sub(d.startedAt) >= newHolderARPTimeout && locator.isServedByOtherNode(r.addr):
-		return now.Add(transferDuration)
-	}
-	return time.Time{}
-}
-
-// delayUntilNextCheck returns the time after which the result of expectedUnbindTime may change without any
-// event, or 0.
-func (d vipMoveToOtherNode) delayUntilNextCheck(now time.Time) time.Duration {
-	switch waited := now.Sub(d.startedAt); {
-	case d.isBGPMove:
-		return tickle.SlowReplies - waited
-	case waited < newHolderPollTimeout:
-		return newHolderPollInterval
-	}
-	return 0
-}
-
-// storeSnapshotOfVIPMoves lets other goroutines see which VIPs are moving away from this node. The goroutine that
-// prompts idle TCP clients to reconnect needs this, because it must stop before a VIP is removed from the kernel. The
-// snapshot that `commit` stores would come too late, because `commit` runs after the kernel has changed.
-func (t *vipStateTable) storeSnapshotOfVIPMoves() {
-	moves := map[netip.Addr]vipMoveToOtherNode{}
-	for _, r := range t.oldAndNewRows() {
-		if r.moveToOtherNode.inProgress() {
-			moves[r.addr] = r.moveToOtherNode
-		}
-	}
-	t.snapshotOfMovesByVIP.Store(&moves)
-}
-
-// vipMoveFromSnapshot returns the move of a VIP to another node, as storeSnapshotOfVIPMoves last stored it. It returns
-// the zero value if the VIP is not moving. Any goroutine may call it.
-func (t *vipStateTable) vipMoveFromSnapshot(vip netip.Addr) vipMoveToOtherNode {
-	if moves := t.snapshotOfMovesByVIP.Load(); moves != nil {
-		return (*moves)[vip]
-	}
-	return vipMoveToOtherNode{}
 }

@@ -72,14 +72,14 @@ func TestTicklesOnTheLANEndWithTheAnnounceTime(t *testing.T) {
 		"a transfer after a stall":       {false, -time.Second, false},
 		"a route needs no announce time": {true, -time.Second, true},
 	} {
-		rows := &vipStateTable{
-			currentRows: []*vipStateRow{{addr: vip, moveToOtherNode: vipMoveToOtherNode{startedAt: time.Now(),
-				isBGPMove: test.routed}}}, rowsAtLastCommit: []*vipStateRow{noRow},
-		}
+		move := vipMoveToOtherNode{startedAt: time.Now(), isBGPMove: test.routed}
+		rows := &vipStateTable{currentRows: []*vipStateRow{{addr: vip, moveToOtherNode: move}}, rowsAtLastCommit: []*vipStateRow{noRow}}
 		rows.storeSnapshotOfVIPMoves()
-		follower := &tickles{vipLocator: vipLocator{vipStates: rows}, timeLeftToAnnounceVIPs: func() time.Duration {
-			return test.remainingAnnounceTime
-		}}
+
+		follower := &tickles{
+			vipLocator:             vipLocator{vipStates: rows},
+			timeLeftToAnnounceVIPs: func() time.Duration { return test.remainingAnnounceTime },
+		}
 		if got := follower.areClientsMovingToOtherNode(vip); got != test.want {
 			t.Errorf("%s: tickles may leave: %t, want %t", name, got, test.want)
 		}
