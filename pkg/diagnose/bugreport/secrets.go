@@ -100,7 +100,10 @@ func removeField(object map[string]any, key string) (found []string) {
 // removeIfSecret redacts object[key] if the key's name suggests a secret, and returns the removed value.
 func removeIfSecret(object map[string]any, key string) []string {
 	text, _ := object[key].(string)
-	if text == "" || !secretName.MatchString(key) || harmlessName.MatchString(key) || mapping.MatchString(text) {
+	if text == "" || !secretName.MatchString(key) {
+		return nil
+	}
+	if harmlessName.MatchString(key) || mapping.MatchString(text) {
 		return nil
 	}
 	object[key] = removed

@@ -27,8 +27,8 @@ func (r *Reader) Top(ctx context.Context, args []string, namespace string, timeo
 			return nil, err
 		}
 		chosen = func(vip *v1alpha1.VIP, s v1alpha1.ServiceReference) bool {
-			return slices.Contains(names, vip.Name) &&
-				(service.Name == "" || s.Namespace == service.Namespace && s.Name == service.Name)
+			isNamedService := s.Namespace == service.Namespace && s.Name == service.Name
+			return slices.Contains(names, vip.Name) && (service.Name == "" || isNamedService)
 		}
 	}
 	if facts.Slices == nil && slices.ContainsFunc(facts.VIPs, func(vip *v1alpha1.VIP) bool {

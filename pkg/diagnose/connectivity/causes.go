@@ -42,9 +42,11 @@ func (j *judge) whyFailsCheck(t *probedBackend) reason.Finding {
 // whyFails says why the probe from a node has failed.
 func (j *judge) whyFails(t *probedBackend, from string, probe Backend) reason.Finding {
 	own, askedOwn := t.byNode[t.node]
-	ownPasses := askedOwn && (own.Outcome == Answered || own.Outcome == NotTried && j.frontend.Protocol == "UDP")
+	isUntestedUDP := own.Outcome == NotTried && j.frontend.Protocol == "UDP"
+	ownPasses := askedOwn && (own.Outcome == Answered || isUntestedUDP)
 	drops := j.flows(func(p nodeFlow) bool {
-		return p.isForeignDrop() && p.Server == t.addr && (p.node == from || p.node == t.node)
+		isOnPath := p.node == from || p.node == t.node
+		return p.isForeignDrop() && p.Server == t.addr && isOnPath
 	})
 	// The pod's node may also drop unrelated connections to the VIP. Prefer a drop of the probe's own packets, because
 	// that explains the failure better.
@@ -85,7 +87,7 @@ func (j *judge) whyFails(t *probedBackend, from string, probe Backend) reason.Fi
 // flow.
 func (j *judge) hasLeft(node string, flow nodeFlow) bool {
 	return len(j.flows(func(sent nodeFlow) bool {
-		return sent.node == node && sent.Stage == model.StageLeft && sent.Server == flow.Server && sent.Client == flow.Client
+		return sent.isAt(node, model.StageLeft) && sent.Server == flow.Server && sent.Client == flow.Client
 	})) > 0
 }
 
@@ -94,7 +96,7 @@ func (j *judge) hasLeft(node string, flow nodeFlow) bool {
 func (j *judge) sentByOwnNode(t *probedBackend) func(nodeFlow) bool {
 	return func(drop nodeFlow) bool {
 		return drop.node == t.node && len(j.flows(func(p nodeFlow) bool {
-			return p.node == t.node && p.Client == drop.Client && p.Stage == model.StageArrived && !p.Reply
+			return p.isAt(t.node, model.StageArrived) && p.Client == drop.Client && !p.Reply
 		})) == 0
 	}
 }
@@ -165,12 +167,14 @@ func (j *judge) whyNoReply(t *probedBackend, from string, symptom Symptom, ownPa
 // packet. It uses the traces of both nodes to say where the packets are lost.
 func (j *judge) whyUnreachable(t *probedBackend, from string) reason.Finding {
 	sent := j.flows(func(p nodeFlow) bool {
-		return p.node == from && p.Server == t.addr && p.Stage == model.StageLeft && !p.Reply
+		return p.isAt(from, model.StageLeft) && p.Server == t.addr && !p.Reply
 	})
 	seenOnPodNode := func(stage model.Stage, answer bool) bool {
 		return len(j.flows(func(p nodeFlow) bool {
-			return p.node == t.node && p.Server == t.addr && p.Stage == stage && p.Reply == answer &&
-				slices.ContainsFunc(sent, func(s nodeFlow) bool { return s.Client == p.Client })
+			if !p.isAt(t.node, stage) || p.Server != t.addr || p.Reply != answer {
+				return false
+			}
+			return slices.ContainsFunc(sent, func(s nodeFlow) bool { return s.Client == p.Client })
 		})) > 0
 	}
 	traced := j.Findings[from].Traced && j.Findings[t.node].Traced
@@ -213,7 +217,8 @@ func (j *judge) describeOtherNodes(t *probedBackend, from string) string {
 // problems that the current holder does not have.
 func (j *judge) nextHolderSteps() []Step {
 	port := j.ports[j.Client]
-	if !j.ClientIsNextHolder || port == nil || len(j.serving) == 0 || slices.Contains(j.serving, j.Client) {
+	isStandby := j.ClientIsNextHolder && len(j.serving) > 0 && !slices.Contains(j.serving, j.Client)
+	if !isStandby || port == nil {
 		return nil
 	}
 	warn := func(seen string, found reason.Finding) []Step {
@@ -247,7 +252,8 @@ func (j *judge) nextHolderSteps() []Step {
 			return steps
 		}
 	}
-	if port.ServiceProxy != nil && j.fails(*port.ServiceProxy) && j.passes(j.call) && len(j.frontend.SourceRanges) == 0 && !j.policiesMayExcludeNodes() {
+	onlyProxyFails := port.ServiceProxy != nil && j.fails(*port.ServiceProxy) && j.passes(j.call)
+	if onlyProxyFails && len(j.frontend.SourceRanges) == 0 && !j.policiesMayExcludeNodes() {
 		return warn(port.ServiceProxy.String(), reason.PartialServiceProxy.For(j.Client))
 	}
 	if reached == 0 {

@@ -82,7 +82,10 @@ func (j *judge) unknownBackendsOf(port *PortFindings) (unknown []string) {
 	if !isMasqueraded(j.frontend) || j.mayUseHostPort(port) {
 		return nil // a backend may legitimately DNAT the connection to the pod behind a hostPort
 	}
-	if len(port.UnknownBackends) == 0 || len(port.Backends) == 0 || j.frontend.IsDelegated() && len(j.endpointSlices()) == 0 {
+	if len(port.UnknownBackends) == 0 || len(port.Backends) == 0 {
+		return nil
+	}
+	if j.frontend.IsDelegated() && len(j.endpointSlices()) == 0 {
 		return nil
 	}
 	owners := j.ownersByAddress()
@@ -121,7 +124,10 @@ func (j *judge) returnRouteSteps() []Step {
 			// Skip the half-open connections of the machine that runs the test if the result of its test connections
 			// (j.call) already shows whether they work. A successful test that made only TCP handshakes does not show
 			// that, because connect succeeds even if a router drops the final ACK.
-			toldByCall := client == j.call.From && (j.fails(j.call) || j.call.check.Path != "" || !j.replyPastRouter(client).Found())
+			toldByCall := false
+			if client == j.call.From {
+				toldByCall = j.fails(j.call) || j.call.check.Path != "" || !j.replyPastRouter(client).Found()
+			}
 			if port.HalfOpen[client] < 2 || toldByCall || j.isNodeAddress(client) {
 				continue
 			}

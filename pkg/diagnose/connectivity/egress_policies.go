@@ -93,10 +93,16 @@ func (s Service) gapOf(frontend model.Frontend, namespace string, rules []networ
 			mayAdmitPods = mayAdmitPods || toPodPort
 		}
 		for _, peer := range rule.To {
-			wholeNamespaces := peer.NamespaceSelector != nil && peer.PodSelector == nil
-			namesPods = namesPods || toPodPort && s.isPeer(peer, namespace)
-			admitsVIP = admitsVIP || toVIPPort && admits(peer.IPBlock, frontend.Addr)
-			mayAdmitPods = mayAdmitPods || toPodPort && (wholeNamespaces || s.mayBePeer(peer, namespace) || admits(peer.IPBlock, backend))
+			if toVIPPort {
+				admitsVIP = admitsVIP || admits(peer.IPBlock, frontend.Addr)
+			}
+			if toPodPort {
+				wholeNamespaces := peer.NamespaceSelector != nil && peer.PodSelector == nil
+				namesPods = namesPods || s.isPeer(peer, namespace)
+				if !mayAdmitPods {
+					mayAdmitPods = wholeNamespaces || s.mayBePeer(peer, namespace) || admits(peer.IPBlock, backend)
+				}
+			}
 		}
 	}
 	switch {
@@ -123,7 +129,10 @@ func (s Service) firstBackend(vip netip.Addr) netip.Addr {
 // admitsPort reports whether the ports of a NetworkPolicy rule allow a port number. Named ports never match.
 func admitsPort(ports []networkingv1.NetworkPolicyPort, number int32) bool {
 	return len(ports) == 0 || slices.ContainsFunc(ports, func(p networkingv1.NetworkPolicyPort) bool {
-		return p.Port == nil || p.Port.IntVal == number || p.EndPort != nil && p.Port.IntVal < number && number <= *p.EndPort
+		if p.Port == nil || p.Port.IntVal == number {
+			return true
+		}
+		return p.EndPort != nil && p.Port.IntVal < number && number <= *p.EndPort
 	})
 }
 
@@ -195,7 +204,9 @@ func (j *judge) egressDropsOf(pod ClientPod, gap egressGap) []nodeFlow {
 		// If the backend runs on the same node as the client pod, the drop may come from the backend's ingress policy.
 		// In that case, blame the client's egress policy only if no ingress policy selects the backends.
 		byEgress := backend != nil && (backend.node != pod.Node || len(j.policies.names) == 0)
-		if slices.Contains(pod.Addrs, flow.Client) && (gap == lacksVIP && flow.Server.Addr() == j.addr || gap == lacksPods && byEgress) {
+		blockedToVIP := gap == lacksVIP && flow.Server.Addr() == j.addr
+		blockedToPod := gap == lacksPods && byEgress
+		if slices.Contains(pod.Addrs, flow.Client) && (blockedToVIP || blockedToPod) {
 			drops = append(drops, nodeFlow{flow, pod.Node})
 		}
 	}
@@ -242,7 +253,7 @@ func namesAddress(policy *networkingv1.NetworkPolicy, vip netip.Addr) bool {
 // is assumed to match if the labels that it tests are unknown. The labels of the Service's namespace are always
 // unknown, and those of the pods are partly unknown if no pod could be read.
 func (s Service) mayBePeer(peer networkingv1.NetworkPolicyPeer, namespace string) bool {
-	if peer.PodSelector == nil || peer.NamespaceSelector == nil && namespace != s.Object.Namespace {
+	if peer.PodSelector == nil || (peer.NamespaceSelector == nil && namespace != s.Object.Namespace) {
 		return false
 	}
 	may, _ := s.isSelected(peer.PodSelector)

@@ -29,6 +29,11 @@ func (j *judge) flows(matches func(nodeFlow) bool) (found []nodeFlow) {
 	return found
 }
 
+// isAt reports whether the flow was traced on the given node at the given stage.
+func (p nodeFlow) isAt(node string, stage model.Stage) bool {
+	return p.node == node && p.Stage == stage
+}
+
 func (p TracedFlow) isForeignDrop() bool { return p.Stage == model.StageDropped && p.Rule.Own == "" }
 
 func (p nodeFlow) chain() string {
@@ -91,6 +96,7 @@ func (p *PortFindings) droppedAddresses() []string {
 func (j *judge) stateOfDrop(p nodeFlow) State {
 	backend := j.backendAt(p.Server)
 	node := j.nodeCall()
+	failsDespitePath := j.fails(j.call) && !j.call.NoPathToNodes
 	switch {
 	case backend != nil && len(backend.fails) > 0 && !backend.byTunnel(), backend != nil && j.isProbeOfNextHolder(p):
 		return OK
@@ -98,7 +104,7 @@ func (j *judge) stateOfDrop(p nodeFlow) State {
 		return Broken
 	case p.Client == node.From && j.fails(node) && !j.nodeMayBeExcluded():
 		return j.brokenUnlessCallerPasses()
-	case backend != nil && !j.keepsSourceIP() && j.fails(j.call) && !j.call.NoPathToNodes:
+	case backend != nil && !j.keepsSourceIP() && failsDespitePath:
 		return Broken
 	case p.Client == j.call.From, j.isNodeAddress(p.Client), j.isEgressDrop(p):
 		return OK
@@ -116,8 +122,8 @@ func (j *judge) stateOfDrop(p nodeFlow) State {
 // on the backend's own node do not count if a NetworkPolicy may select the backend, because such a policy blocks
 // clients on purpose.
 func (j *judge) isBanAfterDNAT(p nodeFlow, backend *probedBackend) bool {
-	return slices.Contains(j.ports[p.node].DroppedClients, p.TracedFlow) &&
-		(backend.node != p.node || len(j.policies.names) == 0 && !j.policies.unread)
+	policyMaySelect := len(j.policies.names) > 0 || j.policies.unread
+	return slices.Contains(j.ports[p.node].DroppedClients, p.TracedFlow) && (backend.node != p.node || !policyMaySelect)
 }
 
 // isProbeOfNextHolder reports whether a dropped flow is a probe sent directly to a backend by the node that would hold
@@ -125,8 +131,14 @@ func (j *judge) isBanAfterDNAT(p nodeFlow, backend *probedBackend) bool {
 // the same in a trace. So the result is false if the flow may be one of the node's failed connections to the VIP,
 // unless the connections of the machine that runs the test fail too.
 func (j *judge) isProbeOfNextHolder(p nodeFlow) bool {
-	return !slices.Contains(j.serving, j.Client) && (p.Client != j.nodeCall().From || !j.fails(j.nodeCall()) || j.callerFails()) &&
-		j.hasLeft(j.Client, p) && p.node != j.Client
+	if slices.Contains(j.serving, j.Client) {
+		return false
+	}
+	mayBeFailedCall := p.Client == j.nodeCall().From && j.fails(j.nodeCall())
+	if mayBeFailedCall && !j.callerFails() {
+		return false
+	}
+	return j.hasLeft(j.Client, p) && p.node != j.Client
 }
 
 func (j *judge) isNodeAddress(addr netip.Addr) bool {
@@ -162,7 +174,8 @@ func (j *judge) describePackets(p nodeFlow) string {
 func (j *judge) whyDropped(p nodeFlow) reason.Finding {
 	backend := j.backendAt(p.Server)
 	port := j.ports[p.node]
-	if backend != nil && backend.node == p.node && !p.Reply && len(j.policies.names) > 0 {
+	isIngressToPod := backend != nil && backend.node == p.node && !p.Reply
+	if isIngressToPod && len(j.policies.names) > 0 {
 		return reason.PolicyDrops.For(p.node, j.describePackets(p), j.policies.describe("the pod"), j.ingressRemedy(p.Client.String(), j.isClientOfVIP(p.Client)))
 	}
 	rule := "the default policy of " + p.chain()
@@ -206,6 +219,7 @@ func (j *judge) firewallRulesStep(node string, port *PortFindings) Step {
 		return j.newStep("", state, "%s drops packets from %s", firewall.Chain, whose).
 			because(reason.FirewallDrops.For(node, whose, firewall.Chain, firewall.remedyFor(whose)))
 	}
+	dropsEveryone := all && !firewall.Selective
 	switch {
 	case port.ServiceProxy != nil:
 		return j.newStep("", Untried, "not checked, because kube-proxy or its replacement handles these packets")
@@ -218,7 +232,7 @@ func (j *judge) firewallRulesStep(node string, port *PortFindings) Step {
 	case len(firewall.Dropped) == 0:
 		return j.newStep("", Untried, "%s may drop packets from other clients, because it has rules that the test "+
 			"cannot evaluate", firewall.Chain)
-	case all && !firewall.Selective && (!j.callerReachesAsClient() || len(j.frontend.ClientRanges()) == 0):
+	case dropsEveryone && (!j.callerReachesAsClient() || len(j.frontend.ClientRanges()) == 0):
 		return found(Broken, "clients")
 	case drops(j.call.From) && j.callerFails() && !j.call.reached():
 		return found(Broken, j.call.From.String())

@@ -63,7 +63,10 @@ func (j *judge) ownGatewayStep(node string, _ *PortFindings) Step {
 // has the VIP. Replies then leave by another path than the requests came.
 func (j *judge) leavesByAnotherLink(node string, route ReturnRoute) bool {
 	saw := j.vipByNode[node]
-	return j.VIP.Spec.Gateway == "" && j.VIP.Spec.OnLAN() && saw.Interface != "" && route.Gateway.IsValid() && route.Link != saw.Interface
+	if j.VIP.Spec.Gateway != "" || !j.VIP.Spec.OnLAN() {
+		return false
+	}
+	return saw.Interface != "" && route.Gateway.IsValid() && route.Link != saw.Interface
 }
 
 // asymmetricRouteTo returns a finding if a serving node routes its replies to a client through a different interface

@@ -27,7 +27,8 @@ func (s Service) ingressPolicies() policies {
 	rules := 0
 	for _, policy := range s.Policies {
 		types := policy.Spec.PolicyTypes
-		if s.Object == nil || policy.Namespace != s.Object.Namespace || len(types) > 0 && !slices.Contains(types, networkingv1.PolicyTypeIngress) {
+		limitsIngress := len(types) == 0 || slices.Contains(types, networkingv1.PolicyTypeIngress)
+		if s.Object == nil || policy.Namespace != s.Object.Namespace || !limitsIngress {
 			continue
 		}
 		if may, sure := s.isSelected(&policy.Spec.PodSelector); may {

@@ -167,10 +167,14 @@ func (j *judge) openPortPath() Path {
 	}
 	path.Steps = slices.Concat([]Step{caller}, path.Steps, later)
 
-	path.unknown = path.unknown || caller.State == Untried && path.origin == fromUser
+	if caller.State == Untried && path.origin == fromUser {
+		path.unknown = true
+	}
 	path.hadClient = j.call.Outcome != NotTried
 	path.allAnswered = j.call.Outcome == Answered && !j.callerHasVIP()
-	path.needsSecondRound = path.needsSecondRound || j.needsSecondRound(path.Steps) && path.origin != fromListener
+	if path.origin != fromListener {
+		path.needsSecondRound = path.needsSecondRound || j.needsSecondRound(path.Steps)
+	}
 	path.depth = j.probeDepth()
 	path.otherClients = j.otherClients()
 	return path

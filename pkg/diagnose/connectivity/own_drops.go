@@ -68,7 +68,8 @@ func (j *judge) whyRangesDropCaller() reason.Finding {
 	}
 	for _, node := range slices.Sorted(maps.Keys(j.vipByNode)) {
 		for _, d := range j.vipByNode[node].OwnDrops {
-			if d.matches(j.frontend) && d.Retried && 2*d.Packets >= j.call.Tried && d.Client != j.call.From && !j.isNodeAddress(d.Client) {
+			resemblesCaller := d.matches(j.frontend) && d.Retried && 2*d.Packets >= j.call.Tried
+			if resemblesCaller && d.Client != j.call.From && !j.isNodeAddress(d.Client) {
 				return reason.OutsideRangesByNAT.For(node, d.Client, d.portName(), j.call.From)
 			}
 		}
@@ -89,7 +90,7 @@ func (j *judge) ownDropSteps() (steps []Step) {
 			}
 			switch {
 			case named[found], j.isNodeAddress(d.Client), !d.isFor(j.frontend) && slices.ContainsFunc(j.Frontends, d.isFor):
-			case !d.Closed && (!d.matches(j.frontend) || d.Client == j.call.From || j.fails(j.call) && j.whyRangesDropCaller().Found()):
+			case !d.Closed && (!d.matches(j.frontend) || j.mayBeCaller(d.Client)):
 				// Another port's path reports the drop, or the step of this machine does.
 			case d.Retried && d.isFor(j.frontend):
 				s := j.newStep(stepOwnDrops, Warning, "%s: packets from %s to port %s are dropped", node, d.Client, d.portName())
@@ -102,6 +103,11 @@ func (j *judge) ownDropSteps() (steps []Step) {
 	}
 	steps = append(steps, others...)
 	return steps[:min(len(steps), maxListed)]
+}
+
+// mayBeCaller reports whether a client that the source ranges dropped may be this machine, directly or behind NAT.
+func (j *judge) mayBeCaller(client netip.Addr) bool {
+	return client == j.call.From || (j.fails(j.call) && j.whyRangesDropCaller().Found())
 }
 
 // whyClosed explains the drop of packets to a port that the VIP does not have.

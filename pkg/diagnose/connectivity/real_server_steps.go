@@ -63,7 +63,8 @@ func (j *judge) realServerStep(t *probedBackend) (worst Step) {
 	severity := map[State]int{Untried: 1, OK: 2, Warning: 3, Broken: 4}
 	for _, node := range slices.Sorted(maps.Keys(t.byNode)) {
 		probe := t.byNode[node]
-		if probe.RealServer == nil || len(j.serving) > 0 && !slices.Contains(j.serving, node) {
+		othersServe := len(j.serving) > 0 && !slices.Contains(j.serving, node)
+		if probe.RealServer == nil || othersServe {
 			continue
 		}
 		if s := j.judgeRealServer(t, node, probe.RealServer); severity[s.State] > severity[worst.State] {
@@ -77,7 +78,8 @@ func (j *judge) judgeRealServer(t *probedBackend, node string, found *RealServer
 	seen := func(state State, format string, args ...any) Step {
 		return j.newStep(stepDSR, state, "from %s: "+format, append([]any{node}, args...)...)
 	}
-	clientFails := j.callerFails() && !j.callerBypassesDSR() || j.fails(j.nodeCall()) && !j.nodeMayBeExcluded()
+	callerFails := j.callerFails() && !j.callerBypassesDSR()
+	clientFails := callerFails || (j.fails(j.nodeCall()) && !j.nodeMayBeExcluded())
 	switch {
 	case found.Reply == model.SYNAccepted && brokenShare*found.Stuck > found.Stuck+found.Answered:
 		return j.stuckClientsStep(t.addr.Addr(), node, found)
@@ -138,7 +140,8 @@ func (j *judge) clientReachesAllBackends() bool {
 	// If the client made this many connections per backend, the chance that a given backend got none of them is below
 	// 1%.
 	const callsPerBackend = 5
-	return j.passes(call) && (len(j.backends) == 1 || spreads && call.Tried >= callsPerBackend*len(j.backends))
+	triedAll := len(j.backends) == 1 || (spreads && call.Tried >= callsPerBackend*len(j.backends))
+	return j.passes(call) && triedAll
 }
 
 // whyNoDSR says why packets for the VIP get no reply from a server.

@@ -84,7 +84,9 @@ func (p *printer) printPaths(paths []Path) {
 			continue
 		}
 		p.printStep(s.State, titleOf(s.Name), seenOf(steps, len(paths) > 1))
-		if !p.explained[s.Cause] && (s.State == Broken && first || s.State == Warning && !p.explained[s.Remedy]) {
+		isFirstBroken := s.State == Broken && first
+		isNewWarning := s.State == Warning && !p.explained[s.Remedy]
+		if !p.explained[s.Cause] && (isFirstBroken || isNewWarning) {
 			p.explained[s.Cause], p.explained[s.Remedy] = true, true
 			p.printStep("", "  cause:", reason.Sentences(s.Cause))
 			p.printStep("", "  remedy:", reason.Sentences(s.Remedy))
@@ -126,7 +128,8 @@ func hostOf(s Step) string {
 // seenOf returns one line for a group of steps with equal results. If the line covers several frontend ports, it leaves
 // out the port numbers of the backends.
 func seenOf(steps []Step, severalPorts bool) string {
-	if steps[0].Result == "" || len(steps) == 1 && !severalPorts {
+	standsAlone := len(steps) == 1 && !severalPorts
+	if steps[0].Result == "" || standsAlone {
 		return steps[0].Seen
 	}
 	names := model.Map(steps, hostOf)

@@ -75,7 +75,8 @@ func (c *Cluster) runsBehindCut(observer, node string, silent map[string]bool) b
 	}
 	missesObserver := slices.Contains(info.DeadNodes, observer) || slices.Contains(info.PodsUnreached, observer)
 	answersKeepalives := info.LivenessPort != 0 && !silent[node]
-	return missesObserver || answersKeepalives && slices.Contains(c.facts.Heartbeats[observer].Info.PodsUnreached, node)
+	onlyPodsUnreached := answersKeepalives && slices.Contains(c.facts.Heartbeats[observer].Info.PodsUnreached, node)
+	return missesObserver || onlyPodsUnreached
 }
 
 // nameCutOffNodes takes pairs of running nodes that cannot reach each other, and returns the nodes that are cut off

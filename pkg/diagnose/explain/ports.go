@@ -130,7 +130,9 @@ func (c *Cluster) ports(vip *v1alpha1.VIP, service *corev1.Service) (out []Port)
 		remark := reason.ForwardingProblemsOf(vip).Of(p.Service).Find(reason.Masqueraded)
 		named := remark != nil && remark.Port == f.Ports()
 		p.resolveForwarding(named, remarked[p.Service], len(nodes))
-		remarked[p.Service] = remarked[p.Service] || named && p.Wanted != ""
+		if named && p.Wanted != "" {
+			remarked[p.Service] = true
+		}
 		out = append(out, p)
 	}
 	return out
@@ -160,7 +162,7 @@ func (p *Port) resolveForwarding(named, earlier bool, nodes int) {
 	allPorts := p.Forwarding == v1alpha1.ForwardTransparent || p.Forwarding == v1alpha1.ForwardServiceProxy
 	switch {
 	case p.Forwarding == v1alpha1.ForwardMasquerade, closed > 0 && closed < nodes:
-	case closed > 0 || named || earlier && allPorts:
+	case closed > 0, named, earlier && allPorts:
 		p.Wanted = p.Forwarding
 		p.Forwarding = v1alpha1.ForwardMasquerade
 		p.MasqueradedOn = nil

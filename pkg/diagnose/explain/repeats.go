@@ -28,7 +28,8 @@ func (s *screen) remember(line string) string {
 // is replaced by "(see above)".
 func (s *screen) once(line string) string {
 	for at := 1; at+1 < len(line); at++ {
-		if (line[at] == '.' || line[at] == ':') && line[at+1] == ' ' && s.has(line[at+2:]) {
+		endsClause := (line[at] == '.' || line[at] == ':') && line[at+1] == ' '
+		if endsClause && s.has(line[at+2:]) {
 			return s.remember(strings.TrimSuffix(s.withoutPrinted(line[:at]), seeAbove) + seeAbove)
 		}
 	}

@@ -24,7 +24,8 @@ type SourceIPs struct {
 // seesNodes reports whether the pods of a port see a node's address as the source IP of clients outside the cluster.
 func (p Port) seesNodes() bool {
 	masqueraded := p.Forwarding == v1alpha1.ForwardMasquerade || len(p.MasqueradedOn) > 0
-	return p.Backends == v1alpha1.BackendPods && (p.ProxyProtocol != "" || masqueraded && !p.Local)
+	comesFromNode := p.ProxyProtocol != "" || (masqueraded && !p.Local)
+	return p.Backends == v1alpha1.BackendPods && comesFromNode
 }
 
 // sourceIPs returns the node addresses that a VIP's pods see as source IPs. The result is nil if the pods see the real

@@ -130,7 +130,8 @@ func (s *Status) addReboots(c *Cluster, in *Installation) {
 func (in *Installation) setState(part *Part) {
 	// The PROXY protocol relay is optional. If it is not installed, that is a problem of the Services that need it, not
 	// of Fairlead itself.
-	ofServices := part.Name == partServices || part.Name == partRelays && !slices.ContainsFunc(in.DaemonSets, isRelay)
+	isMissingRelay := part.Name == partRelays && !slices.ContainsFunc(in.DaemonSets, isRelay)
+	ofServices := part.Name == partServices || isMissingRelay
 	switch {
 	case len(part.Problems) == 0:
 		part.State = StateOK

@@ -36,7 +36,7 @@ func PendingServices(facts Facts, in Installation) (pending []PendingService) {
 	for i := range in.Services {
 		service := &in.Services[i]
 		name := service.Namespace + "/" + service.Name
-		isMeant := rules.Ours(service) || meansFairlead(service) && service.DeletionTimestamp == nil
+		isMeant := rules.Ours(service) || (meansFairlead(service) && service.DeletionTimestamp == nil)
 		// If the Deployments could not be read, the controller's flags are unknown, and their defaults may match
 		// Services of another load balancer. So skip a Service that has an address but no condition from Fairlead.
 		isServedByOther := in.Deployments == nil && len(service.Status.LoadBalancer.Ingress) > 0 &&
