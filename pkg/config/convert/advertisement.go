@@ -92,9 +92,9 @@ func (d *poolDraft) applyAdvertisements(onLAN, byBGP []*advertisement) bool {
 	if len(lan.all) > 0 && len(bgp.all) > 0 {
 		lan, bgp = d.alignLANAndBGP(lan, bgp)
 	}
+	omitsServices := func(set advertisementSet) bool { return len(set.all) > 0 && !set.services.covers(d.services) }
 	for _, a := range slices.Concat(lan.all, bgp.all) {
-		if !a.services.covers(d.services) && (len(lan.all) > 0 && !lan.services.covers(d.services) ||
-			len(bgp.all) > 0 && !bgp.services.covers(d.services)) {
+		if !a.services.covers(d.services) && (omitsServices(lan) || omitsServices(bgp)) {
 			a.serviceField.note("applies to only some Services, but Fairlead always announces all allocated addresses of a pool",
 				"pool "+d.name+" therefore allocates addresses only to the selected Services. Create another pool for the other Services")
 		}

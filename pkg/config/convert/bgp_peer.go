@@ -60,7 +60,8 @@ func (c *collector) addPeer(d peerDraft) (name string, ok bool) {
 	d.setSource(&spec)
 	// Graceful restart is off by default in the source load balancers, but on in Fairlead. Disable it only if the input
 	// does so explicitly, or uses BFD: with both enabled, a router may keep the routes of a dead node.
-	if d.graceful != nil && !d.graceful.flag() && (d.graceful.isSet() || d.bfd) {
+	lacksGraceful := d.graceful != nil && !d.graceful.flag()
+	if lacksGraceful && (d.graceful.isSet() || d.bfd) {
 		spec.GracefulRestart = new(false)
 	}
 	var exact bool
@@ -99,8 +100,8 @@ func (d peerDraft) setSource(spec *v1alpha1.BGPPeerSpec) {
 	if d.source != nil && d.source.isSet() {
 		source, err := netip.ParseAddr(d.source.text())
 		source = source.Unmap()
-		if err != nil || source.Zone() != "" ||
-			!d.gateways && source.Is6() != isIPv6(string(spec.Addresses[0])) {
+		isPlainAddress := err == nil && source.Zone() == ""
+		if !isPlainAddress || (!d.gateways && source.Is6() != isIPv6(string(spec.Addresses[0]))) {
 			d.source.note("is not an IP address in the same IP family as router "+d.name, leftOut)
 		} else {
 			spec.SourceAddress = source.String()
@@ -135,8 +136,7 @@ func (d peerDraft) spec() (spec v1alpha1.BGPPeerSpec, ok bool) {
 		d.asn.note(problem, leftOut)
 	case !d.gateways && err != nil:
 		d.router.note("is not an IP address", leftOut)
-	case router.Zone() != "" &&
-		(router.Is4In6() || !router.IsLinkLocalUnicast() || !interfaceName.MatchString(router.Zone())):
+	case router.Zone() != "" && !isLinkLocalOnInterface(router):
 		d.router.note("has an interface suffix, but is not a link-local IPv6 address with a valid interface name", leftOut)
 	default:
 		ok = true
@@ -149,6 +149,11 @@ func (d peerDraft) spec() (spec v1alpha1.BGPPeerSpec, ok bool) {
 		spec.Addresses = []v1alpha1.RouterAddress{v1alpha1.RouterAddress(router.Unmap().String())}
 	}
 	return spec, ok
+}
+
+// isLinkLocalOnInterface reports whether addr is a link-local IPv6 address whose zone is a valid interface name.
+func isLinkLocalOnInterface(addr netip.Addr) bool {
+	return !addr.Is4In6() && addr.IsLinkLocalUnicast() && interfaceName.MatchString(addr.Zone())
 }
 
 func asnOf(n *node) (asn v1alpha1.ASN, problem string) {

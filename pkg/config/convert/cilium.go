@@ -17,10 +17,11 @@ const (
 )
 
 func ownsCilium(o *object) bool {
-	return o.group() == groupCilium && slices.Contains([]string{
+	isResource := o.group() == groupCilium && slices.Contains([]string{
 		"CiliumLoadBalancerIPPool", "CiliumL2AnnouncementPolicy", "CiliumBGPAdvertisement",
 		"CiliumBGPClusterConfig", "CiliumBGPPeerConfig", "CiliumBGPPeeringPolicy", "CiliumBGPNodeConfigOverride",
-	}, o.Kind) || o.isConfigMap() && o.Name == "cilium-config"
+	}, o.Kind)
+	return isResource || (o.isConfigMap() && o.Name == "cilium-config")
 }
 
 // cilium holds the state of the conversion of Cilium's objects. Unlike MetalLB's, Cilium's advertisements select

@@ -170,7 +170,8 @@ func (c *cilium) advertisementsByFamily(families *node) map[string][]*advertisem
 	for _, family := range families.items() {
 		afi := family.get("afi")
 		field := family.get("advertisements")
-		if afi.value != "ipv4" && afi.value != "ipv6" || family.get("safi").value != "unicast" {
+		isIP := afi.value == "ipv4" || afi.value == "ipv6"
+		if !isIP || family.get("safi").value != "unicast" {
 			continue
 		}
 		afi.ignore()
@@ -220,7 +221,7 @@ func (c *cilium) convertVirtualRouter(from *node, name string) {
 	}
 	selector := from.get("serviceSelector")
 	kinds := from.get("serviceAdvertisements")
-	if !selector.exists() || kinds.isSet() && !announcesLoadBalancers(kinds) {
+	if !selector.exists() || (kinds.isSet() && !announcesLoadBalancers(kinds)) {
 		from.get("localASN").ignore()
 		from.get("neighbors").note("do not receive any LoadBalancer IP (see serviceSelector)",
 			"these BGP peers are not converted")
@@ -273,12 +274,13 @@ func (c *cilium) routersFor(address string) (out []router) {
 // byFamily splits a dual-stack pool into an IPv4 and an IPv6 pool if some router receives different advertisements for
 // the two families. Otherwise it returns the pool unchanged.
 func (c *cilium) byFamily(d poolDraft) []poolDraft {
-	if !slices.Contains(d.spec.Announce, v1alpha1.AnnounceBGP) || !slices.ContainsFunc(d.addresses, isIPv4) ||
-		!slices.ContainsFunc(d.addresses, isIPv6) || !slices.ContainsFunc(c.routers, func(r ciliumRouter) bool {
+	isDualStack := slices.ContainsFunc(d.addresses, isIPv4) && slices.ContainsFunc(d.addresses, isIPv6)
+	differsByFamily := func(r ciliumRouter) bool {
 		return slices.ContainsFunc(d.routes, func(a *advertisement) bool {
 			return slices.Contains(r.learns["ipv4"], a) != slices.Contains(r.learns["ipv6"], a)
 		})
-	}) {
+	}
+	if !slices.Contains(d.spec.Announce, v1alpha1.AnnounceBGP) || !isDualStack || !slices.ContainsFunc(c.routers, differsByFamily) {
 		return []poolDraft{d}
 	}
 	ipv6 := d

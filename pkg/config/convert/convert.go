@@ -184,8 +184,8 @@ func removeDuplicates(objects []*object) []*object {
 func (c *collector) noteUnknown(objects []*object) {
 	byKind := map[string][]string{}
 	for _, o := range objects {
-		ofBalancer := slices.Contains([]string{groupMetalLB, groupPureLB, groupInwinSTACK}, o.group()) ||
-			o.group() == groupCilium && strings.Contains(o.Kind, "BGP")
+		ofCiliumBGP := o.group() == groupCilium && strings.Contains(o.Kind, "BGP")
+		ofBalancer := slices.Contains([]string{groupMetalLB, groupPureLB, groupInwinSTACK}, o.group()) || ofCiliumBGP
 		if ofBalancer && o.peek("spec").isSet() {
 			o.noteUnusedFields()
 			continue

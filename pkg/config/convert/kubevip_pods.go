@@ -94,7 +94,8 @@ func (k *kubeVIPPods) readVariables(variables []*node) {
 func (k *kubeVIPPods) readFlags(words []*node) {
 	for i := 0; i < len(words); i++ {
 		word := words[i].text()
-		if word == "manager" || i == 0 && strings.HasSuffix(word, "kube-vip") {
+		isProgram := i == 0 && strings.HasSuffix(word, "kube-vip")
+		if word == "manager" || isProgram {
 			continue
 		}
 		name, value, hasValue := strings.Cut(word, "=")
@@ -104,14 +105,18 @@ func (k *kubeVIPPods) readFlags(words []*node) {
 		}
 		if !hasValue {
 			value = "true"
-			if i+1 < len(words) && words[i+1].value != "manager" &&
-				(!strings.HasPrefix(words[i+1].value, "-") || secretName.MatchString(name)) {
+			if i+1 < len(words) && isValueOfFlag(name, words[i+1].value) {
 				i++
 				value = words[i].text()
 			}
 		}
 		k.args.add(name, value)
 	}
+}
+
+// isValueOfFlag reports whether the word after a flag is the flag's value. Only a secret may start with a dash.
+func isValueOfFlag(flag, word string) bool {
+	return word != "manager" && (!strings.HasPrefix(word, "-") || secretName.MatchString(flag))
 }
 
 // setting returns the environment variable if it is set, and otherwise the flag. kube-vip has the same precedence.

@@ -16,7 +16,8 @@ var kindsMetalLB = []string{"IPAddressPool", "AddressPool", "L2Advertisement",
 	"BGPPeer", "BGPAdvertisement", "BFDProfile", "Community"}
 
 func ownsMetalLB(o *object) bool {
-	return o.group() == groupMetalLB && slices.Contains(kindsMetalLB, o.Kind) || isMetalLBConfig(o)
+	isResource := o.group() == groupMetalLB && slices.Contains(kindsMetalLB, o.Kind)
+	return isResource || isMetalLBConfig(o)
 }
 
 // metallb holds the state of one conversion.
@@ -193,8 +194,9 @@ func (m *metallb) convertServiceAllocation(from *node, d *poolDraft) {
 	d.spec.Namespaces = from.get("namespaces").texts()
 	d.spec.NamespaceSelectors = selectorsOf(from.get("namespaceSelectors"))
 	d.services = selectorListOf(selectorsOf(from.get("serviceSelectors")))
-	if from.exists() && from.unconvertedPart() == nil && d.spec.AutoAssign == nil &&
-		len(d.spec.Namespaces)+len(d.spec.NamespaceSelectors)+len(d.services) == 0 {
+	isFullyConverted := from.exists() && from.unconvertedPart() == nil
+	selectsNothing := len(d.spec.Namespaces)+len(d.spec.NamespaceSelectors)+len(d.services) == 0
+	if isFullyConverted && d.spec.AutoAssign == nil && selectsNothing {
 		d.spec.AutoAssign = new(bool)
 		from.noteValue("", "does not select any Services, so MetalLB uses the pool only when a Service requests it",
 			"the converted pool has spec.autoAssign set to false. Remove that field if any Service may use the pool")

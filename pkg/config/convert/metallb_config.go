@@ -19,8 +19,11 @@ var metallbField = regexp.MustCompile(
 // isMetalLBConfig recognises the ConfigMap by the content, because the name is configurable.
 func isMetalLBConfig(o *object) bool {
 	config := o.peek("data").peek(metallbKey)
-	return o.isConfigMap() && config.isSet() &&
-		(o.Name == "config" && o.Namespace == "metallb-system" || metallbField.MatchString(config.value))
+	if !o.isConfigMap() || !config.isSet() {
+		return false
+	}
+	hasDefaultName := o.Name == "config" && o.Namespace == "metallb-system"
+	return hasDefaultName || metallbField.MatchString(config.value)
 }
 
 func (m *metallb) convertConfigMap(text *node) {

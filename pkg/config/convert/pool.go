@@ -231,7 +231,9 @@ func objectName(name string) string {
 	}
 	var b strings.Builder
 	for _, r := range strings.ToLower(name) {
-		if (r < 'a' || r > 'z') && (r < '0' || r > '9') {
+		isLetter := 'a' <= r && r <= 'z'
+		isDigit := '0' <= r && r <= '9'
+		if !isLetter && !isDigit {
 			r = '-'
 		}
 		b.WriteRune(r)

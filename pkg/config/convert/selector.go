@@ -149,9 +149,11 @@ func (t requirements) intersect(other requirements) (both requirements, ok bool)
 // equal except for the values of one In requirement. Otherwise union returns false.
 func (t requirements) union(other requirements) (requirements, bool) {
 	mine, theirs := t.without(other), other.without(t)
-	if len(mine) != 1 || len(theirs) != 1 || mine[0].Key != theirs[0].Key ||
-		mine[0].Operator != metav1.LabelSelectorOpIn ||
-		theirs[0].Operator != metav1.LabelSelectorOpIn {
+	if len(mine) != 1 || len(theirs) != 1 {
+		return nil, false
+	}
+	bothListValues := mine[0].Operator == metav1.LabelSelectorOpIn && theirs[0].Operator == metav1.LabelSelectorOpIn
+	if mine[0].Key != theirs[0].Key || !bothListValues {
 		return nil, false
 	}
 	union := mine[0]

@@ -52,13 +52,14 @@ func (n *node) noteUnconverted(remedy string) {
 
 // noteUnused adds a note for everything that the conversion has neither used nor reported.
 func (n *node) noteUnused() {
+	isTooLong := func() bool { return len(n.displayValue()) > yamlfile.ValueLength }
 	switch {
 	case n.used || n.noted || !n.isSet():
-	case n.isTouched() || n.kind == goyaml.MappingNode && len(n.displayValue()) > yamlfile.ValueLength:
+	case n.isTouched(), n.kind == goyaml.MappingNode && isTooLong():
 		for _, part := range n.children {
 			part.noteUnused()
 		}
-	case n.kind == goyaml.SequenceNode && len(n.displayValue()) > yamlfile.ValueLength && len(n.children[0].children) > 0:
+	case n.kind == goyaml.SequenceNode && isTooLong() && len(n.children[0].children) > 0:
 		for _, item := range n.children {
 			item.noteUnused()
 		}
@@ -72,7 +73,8 @@ func (n *node) noteUnused() {
 
 // isTouched reports whether the conversion has looked up, used or reported any descendant of the node.
 func (n *node) isTouched() bool {
-	return len(n.lookedUp) > 0 && len(n.children) > 0 || slices.ContainsFunc(n.children, func(part *node) bool {
+	wasSearched := len(n.lookedUp) > 0 && len(n.children) > 0
+	return wasSearched || slices.ContainsFunc(n.children, func(part *node) bool {
 		return part.used || part.noted || part.isTouched()
 	})
 }
@@ -182,8 +184,10 @@ func (n *node) isSecret() bool {
 		return false
 	}
 	ofVariable := n.parent.parent != nil && n.parent.parent.name == "env"
-	return ofVariable && secretName.MatchString(n.parent.peek("name").value) ||
-		secretName.MatchString(n.name) || viprequest.Similar(n.name, "password") || secretValue.MatchString(n.value)
+	if ofVariable && secretName.MatchString(n.parent.peek("name").value) {
+		return true
+	}
+	return secretName.MatchString(n.name) || viprequest.Similar(n.name, "password") || secretValue.MatchString(n.value)
 }
 
 func (n *node) write(b *strings.Builder) {

@@ -38,7 +38,8 @@ func (a *alive) convertPort(path string, ips []string, in alivePort) aliveFronte
 	f.skipForAllServers(scope{virtual, server})
 	f.reportUnread(virtual)
 	a.addFindings(f.converter)
-	a.losesConnections = a.losesConnections || read.Scheduler != "mh" && read.Scheduler != "sh"
+	hashes := read.Scheduler == "mh" || read.Scheduler == "sh"
+	a.losesConnections = a.losesConnections || !hashes
 	if read.HealthCheck != nil {
 		useAliveDefaults(&read, virtual, server)
 	}

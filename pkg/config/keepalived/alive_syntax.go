@@ -81,7 +81,8 @@ func (s *statement) acceptsValue(word string) bool {
 	if !special {
 		limits = [2]int{1, 1}
 	}
-	return len(s.values) < limits[0] || len(s.values) < limits[1] && optionalValue.MatchString(word)
+	required, allowed := limits[0], limits[1]
+	return len(s.values) < required || (len(s.values) < allowed && optionalValue.MatchString(word))
 }
 
 // suggestKeyword returns the advice for an unknown keyword, which names a similar keyword if there is one.

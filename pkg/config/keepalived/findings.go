@@ -3,6 +3,7 @@ package keepalived
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/fairlead/fairlead/pkg/config/yamlfile"
@@ -129,7 +130,7 @@ func (c *converter) reportUnknown(parent, s *statement) {
 		return
 	}
 	isNested := parent.keyword != ""
-	hidesBlocks := s.has("vrrp_instance") || s.has("vrrp_script") || s.has("vrrp_sync_group") || s.has("virtual_server")
+	hidesBlocks := slices.ContainsFunc([]string{"vrrp_instance", "vrrp_script", "vrrp_sync_group", "virtual_server"}, s.has)
 	if (s.hasBraces && isNested) || hidesBlocks {
 		c.problems.add(s, "keepalived does not recognize this block here, so it misreads the lines that follow. "+
 			"Check the spelling of the keyword and the braces before it")

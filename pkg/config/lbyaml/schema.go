@@ -262,7 +262,7 @@ func (s *schema) checkText(p *Problems, path string, node *goyaml.Node) any {
 		return s.Enum[i]
 	}
 	switch {
-	case node.Style&quoted == 0 && yamlfile.Lookalike(text) != "" || strings.Contains(text, yamlfile.NotUTF8):
+	case node.Style&quoted == 0 && yamlfile.Lookalike(text) != "", strings.Contains(text, yamlfile.NotUTF8):
 		p.Add(path, "%s contains %s", excerptAt(path, text), yamlfile.Lookalike(text))
 	case slices.Contains(s.clusterOnly, text):
 		p.Add(path, "%s is only supported in a Kubernetes cluster. Use one of %s",
@@ -290,8 +290,8 @@ func (s *schema) checkNumber(p *Problems, path, text string) any {
 		maximum = *s.Maximum
 	}
 	number, err := strconv.Atoi(text)
-	if err != nil || strconv.Itoa(number) != text || float64(number) < minimum ||
-		float64(number) > maximum {
+	isPlainInteger := err == nil && strconv.Itoa(number) == text
+	if !isPlainInteger || float64(number) < minimum || float64(number) > maximum {
 		p.Add(path, "%s is not valid. Use an integer from %.0f to %.0f", excerptAt(path, text),
 			minimum, maximum)
 		return nil

@@ -20,8 +20,8 @@ type routeSet struct {
 // acceptedRoutes returns the routes that the nodes of a BGPPeer may announce.
 func acceptedRoutes(peer *v1alpha1.BGPPeer, pools []v1alpha1.VIPPool) (out []routeSet) {
 	for _, p := range pools {
-		if !slices.Contains(p.Spec.Announce, v1alpha1.AnnounceBGP) ||
-			len(p.Spec.BGPPeers) > 0 && !slices.Contains(p.Spec.BGPPeers, peer.Name) {
+		usesPeer := len(p.Spec.BGPPeers) == 0 || slices.Contains(p.Spec.BGPPeers, peer.Name)
+		if !slices.Contains(p.Spec.Announce, v1alpha1.AnnounceBGP) || !usesPeer {
 			continue
 		}
 		for _, prefix := range networksOf(&p) {

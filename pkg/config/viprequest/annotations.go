@@ -122,7 +122,7 @@ func (r Rules) annotations(svc *corev1.Service) (f requestFields) {
 				v = fieldValue{strings.TrimSpace(svc.Spec.LoadBalancerIP), name}
 			}
 			switch {
-			case v.value == "" || !r.Foreign && slices.Contains(foreignKeys, name):
+			case v.value == "", !r.Foreign && slices.Contains(foreignKeys, name):
 			case found.value == "":
 				found = v
 			case !hasAll(found.value, v.value):

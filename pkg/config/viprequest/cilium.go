@@ -66,7 +66,10 @@ func (f *requestFields) chooseAddresses(svc *corev1.Service) {
 func chooseAddress(listed []string, family corev1.IPFamily, ingress []corev1.LoadBalancerIngress) (best string, isPublished bool) {
 	for _, text := range listed {
 		addr, err := netip.ParseAddr(text)
-		if err != nil || FamilyOf(addr) != family || addr.Zone() != "" || addr.Is4In6() || addr.IsUnspecified() {
+		if err != nil || FamilyOf(addr) != family {
+			continue
+		}
+		if addr.Zone() != "" || addr.Is4In6() || addr.IsUnspecified() {
 			continue
 		}
 		if slices.ContainsFunc(ingress, func(entry corev1.LoadBalancerIngress) bool { return entry.IP == addr.String() }) {

@@ -65,7 +65,9 @@ type kubeVIPEgressRequest struct {
 // parse reads the annotations, and returns the destinations.
 func (k *kubeVIPEgressRequest) parse(svc *corev1.Service) ([]netip.Prefix, error) {
 	text := annotation(svc, kubeVIPEgress)
-	if on, err := strconv.ParseBool(strings.ToLower(text)); text == "" || err == nil && !on {
+	on, errBool := strconv.ParseBool(strings.ToLower(text))
+	isOff := errBool == nil && !on
+	if text == "" || isOff {
 		return nil, nil
 	}
 	if ports := annotation(svc, kubeVIPEgressPorts); ports != "" {

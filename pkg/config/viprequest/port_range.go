@@ -46,7 +46,7 @@ func parsePortRanges(svc *corev1.Service) (ranges []v1alpha1.Frontend, err error
 
 func parsePortRange(text string) (r v1alpha1.Frontend, problem string) {
 	match := portRangePattern.FindStringSubmatch(strings.ToUpper(text))
-	if match == nil || match[1] != "" && match[4] != "" {
+	if match == nil || (match[1] != "" && match[4] != "") {
 		return r, "is not a port range"
 	}
 	first, errFirst := strconv.ParseUint(match[2], 10, 16)

@@ -31,7 +31,10 @@ func meansPoolOrAddress(name string) bool {
 	domain, key := splitKey(name)
 	key = strings.ToLower(key)
 	resembles := func(known string) bool {
-		return Similar(name, known) || isOwn(name) && Similar(v1alpha1.GroupName+"/"+key, known) || counterparts[key] == known
+		if Similar(name, known) || counterparts[key] == known {
+			return true
+		}
+		return isOwn(name) && Similar(v1alpha1.GroupName+"/"+key, known)
 	}
 	isOpenELBPool := strings.HasPrefix(domain, "eip.")
 	return isOpenELBPool || strings.Contains(key, "pool") || slices.ContainsFunc(slices.Concat(poolFields, addressFields), resembles)
