@@ -111,7 +111,8 @@ func (o *statusOptions) await(cmd *cobra.Command, reader *collect.Reader) (expla
 	for {
 		started := time.Now()
 		status, refused, err := reader.Status(cmd.Context(), o.ignoreServices)
-		if !o.wait || status.Healthy || refused || !time.Now().Before(end) {
+		isFinal := status.Healthy || refused
+		if !o.wait || isFinal || !time.Now().Before(end) {
 			return status, err
 		}
 		summary := status.Summary
