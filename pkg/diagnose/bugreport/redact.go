@@ -38,6 +38,7 @@ func (s *secrets) redactList(list runtime.Object) (objects []unstructured.Unstru
 		object := unstructured.Unstructured{Object: fields}
 		objects = append(objects, object)
 		s.names[object.GetName()], s.names[object.GetNamespace()] = true, true
+
 		found := removeFields(fields)
 		switch item.(type) {
 		case *corev1.Pod, *appsv1.DaemonSet, *appsv1.Deployment:
@@ -51,6 +52,7 @@ func (s *secrets) redactList(list runtime.Object) (objects []unstructured.Unstru
 		}
 		return nil
 	})
+
 	for _, object := range objects {
 		namespace := object.GetNamespace()
 		replaceTexts(object.Object, func(text string) string { return s.redact(text, namespace) })

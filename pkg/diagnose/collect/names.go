@@ -24,6 +24,7 @@ func (r *Reader) Subjects(ctx context.Context, start string) (names []string) {
 		}
 		names = append(names, namespace+"/"+name)
 	}
+
 	if vips, err := r.Clients.Fairlead.FairleadV1alpha1().VIPs().List(ctx, metav1.ListOptions{}); err == nil {
 		for _, vip := range vips.Items {
 			for _, f := range vip.Spec.Frontends {
@@ -32,6 +33,7 @@ func (r *Reader) Subjects(ctx context.Context, start string) (names []string) {
 			}
 		}
 	}
+
 	namespace := r.DefaultNamespace
 	if qualified && !slices.Contains(serviceResources, resource) {
 		namespace = resource

@@ -19,6 +19,7 @@ func (r *Reader) BGPCluster(ctx context.Context) (routerconfig.Cluster, error) {
 		return routerconfig.Cluster{}, fmt.Errorf("read Nodes: %w", err)
 	}
 	recordUnread(&facts, r.readLeases(ctx, &facts), "The BGP neighbor addresses are taken from the Node objects instead")
+
 	api := r.Clients.Fairlead.FairleadV1alpha1()
 	peers, err := api.BGPPeers().List(ctx, metav1.ListOptions{})
 	if apierrors.IsNotFound(err) {
@@ -28,10 +29,12 @@ func (r *Reader) BGPCluster(ctx context.Context) (routerconfig.Cluster, error) {
 	if err != nil {
 		return routerconfig.Cluster{}, fmt.Errorf("read BGPPeers: %w", err)
 	}
+
 	pools, err := api.VIPPools().List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return routerconfig.Cluster{}, fmt.Errorf("read VIPPools: %w", err)
 	}
+
 	cluster := routerconfig.Cluster{Peers: peers.Items, Pools: pools.Items, Secret: kube.BGPSecret, Unread: facts.Unread}
 	for _, node := range facts.Nodes {
 		info := facts.Heartbeats[node.Name].Info

@@ -31,6 +31,7 @@ func (t *tester) readClientPods(ctx context.Context) {
 			service := t.facts.Services[connectivity.ServiceOf(f)]
 			service.ClientPods = pods
 			t.facts.Services[connectivity.ServiceOf(f)] = service
+
 			for _, policy := range service.IncompleteEgressPolicies(target.VIP, f) {
 				name := connectivity.PolicyName(policy)
 				if requested[name] || len(requested) == maxEgressPolicies {
@@ -53,11 +54,13 @@ func (t *tester) readPodsOf(ctx context.Context, policy *networkingv1.NetworkPol
 	if err != nil {
 		return nil, err
 	}
+
 	cached := metav1.ListOptions{LabelSelector: selector.String(), ResourceVersion: "0"}
 	list, err := t.Clients.Core.CoreV1().Pods(policy.Namespace).List(ctx, cached)
 	if err != nil {
 		return nil, err
 	}
+
 	for _, pod := range list.Items {
 		// NetworkPolicies do not apply to pods on the host network.
 		if pod.Status.Phase != corev1.PodRunning || pod.Spec.HostNetwork {

@@ -43,6 +43,7 @@ func (r *Reader) Test(ctx context.Context, arg string, options TestOptions) (con
 	ctx, cancel := context.WithTimeout(ctx, connectivity.Timeout-options.Startup)
 	defer cancel()
 	t := &tester{Reader: r, options: options, facts: connectivity.Facts{Request: options.Request}}
+
 	// Read in a goroutine, so that the deadline holds even for work that ignores the context, such as a credential
 	// plugin or the decoding of a long list.
 	var test connectivity.Test
@@ -55,6 +56,7 @@ func (r *Reader) Test(ctx context.Context, arg string, options TestOptions) (con
 		err = fmt.Errorf("cannot read the cluster in time: %w. This machine or the API server is too busy to finish the test within "+
 			"10s", ctx.Err())
 	}
+
 	if _, pending := errors.AsType[*PendingError](err); pending {
 		return connectivity.Result{Subject: arg, Broken: true, Summary: "Broken: " + err.Error(), Paths: []connectivity.Path{}}, nil
 	}
@@ -74,6 +76,7 @@ func (t *tester) prepare(ctx context.Context, arg string, test *connectivity.Tes
 	if err != nil {
 		return err
 	}
+
 	hasProblem := func(vip *v1alpha1.VIP) bool {
 		return vip.Status.ProblemReason != "" && slices.Contains(names, vip.Name)
 	}
@@ -81,6 +84,7 @@ func (t *tester) prepare(ctx context.Context, arg string, test *connectivity.Tes
 		_ = t.readPools(ctx, &read) // without the pools, a remedy is only less specific
 		t.readControllerFlags(ctx, &read)
 	}
+
 	cluster := explain.New(read)
 	if service.Name == "" {
 		t.question.VIP = names[0]
@@ -89,6 +93,7 @@ func (t *tester) prepare(ctx context.Context, arg string, test *connectivity.Tes
 		t.question.Service = service.String()
 		t.facts.Subject = service.String()
 	}
+
 	t.facts.Unread = read.Unread
 	t.facts.Speakers = cluster.Speakers()
 	t.facts.CutOff = cluster.CutOff()
@@ -98,6 +103,7 @@ func (t *tester) prepare(ctx context.Context, arg string, test *connectivity.Tes
 				"%s", node, arg)
 		}
 	}
+
 	*test = t.planTest(ctx, cluster, read, names)
 	_, port := connectivity.CutPort(arg)
 	// arg can only contain a port if it is an IP address, and an IP address results in exactly one target.

@@ -18,6 +18,7 @@ func (r *Reader) Top(ctx context.Context, args []string, namespace string, timeo
 	if err != nil {
 		return nil, err
 	}
+
 	chosen := func(_ *v1alpha1.VIP, s v1alpha1.ServiceReference) bool {
 		return namespace == "" || s.Namespace == namespace
 	}
@@ -31,12 +32,14 @@ func (r *Reader) Top(ctx context.Context, args []string, namespace string, timeo
 			return slices.Contains(names, vip.Name) && (service.Name == "" || isNamedService)
 		}
 	}
+
 	if facts.Slices == nil && slices.ContainsFunc(facts.VIPs, func(vip *v1alpha1.VIP) bool {
 		return slices.ContainsFunc(vip.Spec.Frontends,
 			func(f v1alpha1.Frontend) bool { return f.Forwarding == v1alpha1.ForwardTransparent })
 	}) {
 		recordUnread(&facts, r.readSlices(ctx, &facts), "All nodes are queried instead")
 	}
+
 	top := explain.NewTop(facts, chosen)
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -44,6 +47,7 @@ func (r *Reader) Top(ctx context.Context, args []string, namespace string, timeo
 	if err != nil {
 		return nil, err
 	}
+
 	for _, node := range top.Nodes() {
 		top.Add(node, replies[node].Answer, replies[node].Err)
 	}

@@ -21,10 +21,12 @@ func (r *Reader) ReadVersions(ctx context.Context, versions *Versions) error {
 	if err != nil {
 		return err
 	}
+
 	versions.Speakers = map[string]int{}
 	for _, info := range cluster.Speakers() {
 		versions.Speakers[cmp.Or(info.Version, "unknown")]++
 	}
+
 	deployments, err := r.Clients.Core.AppsV1().Deployments(r.SystemNamespace).List(ctx, ownWorkloads)
 	if err != nil {
 		return fmt.Errorf("read Deployments: %w", err)

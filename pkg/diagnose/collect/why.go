@@ -21,10 +21,12 @@ func (r *Reader) Why(ctx context.Context, arg string) ([]explain.Answer, error) 
 	if err != nil {
 		return nil, err
 	}
+
 	service := r.readService(ctx, &facts, serviceName)
 	recordUnread(&facts, r.readPools(ctx, &facts), "The conditions of the pool are not shown")
 	r.readEvents(ctx, &facts, names)
 	r.readControllerFlags(ctx, &facts)
+
 	cluster := explain.New(facts)
 	var answers []explain.Answer
 	for _, name := range names {
@@ -45,6 +47,7 @@ func (r *Reader) WhyAll(ctx context.Context) (explain.Answers, error) {
 	}
 	recordUnread(&facts, errServices, "Services without a VIP are not shown")
 	recordUnread(&facts, r.readPools(ctx, &facts), "The conditions of the pool are not shown")
+
 	cluster := explain.New(facts)
 	answers := explain.Answers{VIPs: []explain.Answer{}}
 	for _, vip := range facts.VIPs {
@@ -52,6 +55,7 @@ func (r *Reader) WhyAll(ctx context.Context) (explain.Answers, error) {
 			answers.VIPs = append(answers.VIPs, cluster.ExplainFor(vip, nil))
 		}
 	}
+
 	if errServices == nil {
 		s := statusReader{Reader: r, installation: explain.Installation{Namespace: r.SystemNamespace, Services: services.Items}}
 		s.readDeployments(ctx)

@@ -44,6 +44,7 @@ func (j *judge) whyFails(t *probedBackend, from string, probe Backend) reason.Fi
 	own, askedOwn := t.byNode[t.node]
 	isUntestedUDP := own.Outcome == NotTried && j.frontend.Protocol == "UDP"
 	ownPasses := askedOwn && (own.Outcome == Answered || isUntestedUDP)
+
 	drops := j.flows(func(p nodeFlow) bool {
 		isOnPath := p.node == from || p.node == t.node
 		return p.isForeignDrop() && p.Server == t.addr && isOnPath
@@ -53,6 +54,7 @@ func (j *judge) whyFails(t *probedBackend, from string, probe Backend) reason.Fi
 	if i := slices.IndexFunc(drops, func(drop nodeFlow) bool { return j.hasLeft(from, drop) }); i > 0 {
 		drops[0], drops[i] = drops[i], drops[0]
 	}
+
 	switch {
 	case own.Outcome == Refused && t.pod != "" && !slices.ContainsFunc(drops, j.sentByOwnNode(t)):
 		return j.whyNotListening(t)
@@ -75,6 +77,7 @@ func (j *judge) whyFails(t *probedBackend, from string, probe Backend) reason.Fi
 	case own.Outcome == Unreached && t.pod != "":
 		return reason.SilentPod.For(t.name(), j.describeDropCounters(t.node))
 	}
+
 	others := j.describeOtherNodes(t, from)
 	found := reason.CutOff.For(from, t.name(), others+j.describeDropCounters(from), j.policies.asPossibleCause())
 	if others != "" { // so the backend is up
@@ -177,9 +180,11 @@ func (j *judge) whyUnreachable(t *probedBackend, from string) reason.Finding {
 			return slices.ContainsFunc(sent, func(s nodeFlow) bool { return s.Client == p.Client })
 		})) > 0
 	}
+
 	traced := j.Findings[from].Traced && j.Findings[t.node].Traced
 	// Cilium drops packets before netfilter, so the trace does not show that they have arrived.
 	mayHaveArrived := !traced || seenOnPodNode(model.StageArrived, false) || j.hasCilium()
+
 	where := ""
 	switch {
 	case traced && len(sent) == 0:
@@ -221,6 +226,7 @@ func (j *judge) nextHolderSteps() []Step {
 	if !isStandby || port == nil {
 		return nil
 	}
+
 	warn := func(seen string, found reason.Finding) []Step {
 		return []Step{j.newStep(stepNextHolder, Warning, "%s: %s", j.Client, seen).because(found)}
 	}
@@ -230,6 +236,7 @@ func (j *judge) nextHolderSteps() []Step {
 	if len(j.nodesWithFullConntrack(j.Client)) > 0 {
 		return nil // conntrackSteps already reports the full table
 	}
+
 	reached := 0
 	for _, t := range j.backends {
 		probe := t.byNode[j.Client]
@@ -252,6 +259,7 @@ func (j *judge) nextHolderSteps() []Step {
 			return steps
 		}
 	}
+
 	onlyProxyFails := port.ServiceProxy != nil && j.fails(*port.ServiceProxy) && j.passes(j.call)
 	if onlyProxyFails && len(j.frontend.SourceRanges) == 0 && !j.policiesMayExcludeNodes() {
 		return warn(port.ServiceProxy.String(), reason.PartialServiceProxy.For(j.Client))

@@ -39,12 +39,14 @@ func (j *judge) conntrackSteps() (steps []Step) {
 		if !found.conntrackAbove(nearlyFullConntrack) {
 			continue
 		}
+
 		onPath := slices.Contains(j.serving, node)
 		fails := j.fails(j.call) || j.fails(j.nodeCall())
 		for _, t := range j.backends {
 			onPath = onPath || t.node == node
 			fails = fails || len(t.fails) > 0
 		}
+
 		s := j.newStep(stepConntrack, Warning, "%s: the conntrack table has %d of %d entries", node, found.Conntrack, found.ConntrackMax)
 		if onPath && fails && found.conntrackAbove(fullConntrack) {
 			s.State = Broken
@@ -131,6 +133,7 @@ func (j *judge) returnRouteSteps() []Step {
 			if port.HalfOpen[client] < 2 || toldByCall || j.isNodeAddress(client) {
 				continue
 			}
+
 			if stuck == 0 {
 				example = client
 			}
@@ -139,9 +142,11 @@ func (j *judge) returnRouteSteps() []Step {
 			clients = append(clients, client.String())
 		}
 	}
+
 	if stuck < minHalfOpen {
 		return nil
 	}
+
 	nodes = slices.Compact(nodes)
 	clients = model.Distinct(clients)
 	s := j.newStep(stepReturnRoute, Warning, "%s: %d connections from %s were sent a SYN-ACK, but never completed the "+
@@ -163,6 +168,7 @@ func (j *judge) whyHalfOpen(nodes []string, client netip.Addr) (found reason.Fin
 	})
 	pastRouter := j.replyPastRouter(client)
 	asymmetric := j.asymmetricRoute(nodes[0], client)
+
 	switch back := saw.ReturnRoutes[client]; {
 	case back.Problem != "":
 		return reason.NoWayBack.For(nodes[0], client, back.Problem), true

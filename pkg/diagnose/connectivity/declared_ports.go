@@ -35,10 +35,12 @@ func (j *judge) withDeclaredPorts(found reason.Finding, t *probedBackend) reason
 			protocols = append(protocols, port.Protocol)
 		}
 	}
+
 	anyAddress := "0.0.0.0"
 	if j.addr.Is6() {
 		anyAddress = "[::]"
 	}
+
 	switch {
 	case len(protocols) == 0:
 		return found

@@ -26,6 +26,7 @@ func (j *judge) egressSteps() []Step {
 	if j.frontend.Egress == nil {
 		return nil
 	}
+
 	steps := j.stepsPerNode(stepEgress, func(node string, _ *PortFindings) Step {
 		switch saw := j.vipByNode[node]; {
 		case len(saw.EgressMissing) > 0:
@@ -36,6 +37,7 @@ func (j *judge) egressSteps() []Step {
 		}
 		return j.newStep("", Untried, "no pod on this node uses the VIP as source IP")
 	})
+
 	if remark := reason.ForwardingProblemsOf(j.VIP).Of(ServiceOf(j.frontend)).Find(reason.NoEgress); remark != nil {
 		s := j.newStep(stepEgress, Warning, "some pods do not use the VIP as source IP")
 		steps = append(steps, s.because(reason.EgressIncomplete.For(remark.Message)))

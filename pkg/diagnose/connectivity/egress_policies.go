@@ -92,6 +92,7 @@ func (s Service) gapOf(frontend model.Frontend, namespace string, rules []networ
 			admitsVIP = admitsVIP || toVIPPort
 			mayAdmitPods = mayAdmitPods || toPodPort
 		}
+
 		for _, peer := range rule.To {
 			if toVIPPort {
 				admitsVIP = admitsVIP || admits(peer.IPBlock, frontend.Addr)
@@ -105,6 +106,7 @@ func (s Service) gapOf(frontend model.Frontend, namespace string, rules []networ
 			}
 		}
 	}
+
 	switch {
 	case namesPods && !admitsVIP:
 		return lacksVIP
@@ -156,6 +158,7 @@ func (j *judge) egressPolicySteps() []Step {
 	service := j.Services[ServiceOf(j.frontend)]
 	var forVIP, others []string
 	unproven := "no packets from its pods were dropped during the test"
+
 	for _, policy := range service.IncompleteEgressPolicies(j.VIP, j.frontend) {
 		name := PolicyName(policy)
 		pods, podsRead := service.ClientPods[name]
@@ -164,6 +167,7 @@ func (j *judge) egressPolicySteps() []Step {
 			unproven = "its pods could not be listed, so the firewall step shows their dropped packets by IP address only"
 			gaps[service.gapFor(keyOf(j.addr, j.frontend), policy, policy.Spec.PodSelector.MatchLabels)] = true
 		}
+
 		for _, pod := range pods {
 			gap := service.gapFor(keyOf(j.addr, j.frontend), policy, pod.Labels)
 			gaps[gap] = true
@@ -172,6 +176,7 @@ func (j *judge) egressPolicySteps() []Step {
 				return []Step{s.because(reason.EgressPolicyDrops.For(name, gap, pod.Node, pod.Name))}
 			}
 		}
+
 		switch {
 		case gaps[lacksPods] && namesAddress(policy, j.addr):
 			forVIP = append(forVIP, name)
@@ -179,6 +184,7 @@ func (j *judge) egressPolicySteps() []Step {
 			others = append(others, name)
 		}
 	}
+
 	switch {
 	case len(forVIP) > 0:
 		s := j.newStep(stepPods, Warning, "NetworkPolicy %s allows egress to %s; %s", listNames(forVIP), lacksPods, unproven)

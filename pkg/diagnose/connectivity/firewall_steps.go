@@ -52,6 +52,7 @@ func (j *judge) firewallSteps(backendBroken bool) (steps []Step) {
 		// kube-proxy rejects connections to a Service without endpoints. Do not report that rule as a firewall.
 		return nil
 	}
+
 	reported := map[string]bool{}
 	for _, state := range []State{Broken, Warning} {
 		for _, p := range j.flows(func(p nodeFlow) bool { return p.isForeignDrop() && j.stateOfDrop(p) == state }) {
@@ -64,6 +65,7 @@ func (j *judge) firewallSteps(backendBroken bool) (steps []Step) {
 	if anyBroken(steps) {
 		return steps
 	}
+
 	read := j.stepsPerNode(stepFirewall, j.firewallRulesStep)
 	if len(steps) > 0 {
 		read = slices.DeleteFunc(read, func(s Step) bool { return s.State != Broken })
@@ -97,6 +99,7 @@ func (j *judge) stateOfDrop(p nodeFlow) State {
 	backend := j.backendAt(p.Server)
 	node := j.nodeCall()
 	failsDespitePath := j.fails(j.call) && !j.call.NoPathToNodes
+
 	switch {
 	case backend != nil && len(backend.fails) > 0 && !backend.byTunnel(), backend != nil && j.isProbeOfNextHolder(p):
 		return OK
@@ -178,16 +181,19 @@ func (j *judge) whyDropped(p nodeFlow) reason.Finding {
 	if isIngressToPod && len(j.policies.names) > 0 {
 		return reason.PolicyDrops.For(p.node, j.describePackets(p), j.policies.describe("the pod"), j.ingressRemedy(p.Client.String(), j.isClientOfVIP(p.Client)))
 	}
+
 	rule := "the default policy of " + p.chain()
 	if p.Rule.Handle != 0 {
 		rule = fmt.Sprintf("the rule with handle %d in %s", p.Rule.Handle, p.chain())
 	}
+
 	remedy := ""
 	if p.Reply && port.ReplyFirewall.Chain == p.chain() {
 		remedy = port.ReplyFirewall.Remedy
 	} else if !p.Reply && backend == nil && port.Firewall.Chain == p.chain() {
 		remedy = port.Firewall.remedyFor(p.Client.String())
 	}
+
 	return reason.RuleDrops.For(p.node, j.describePackets(p), rule, cmp.Or(remedy, j.Wording.Sprintf(
 		"allow these packets in the firewall {or network plugin |}that manages the chain. To see its rules on %s, run: nft -a list "+
 			"chain %s %s %s",
@@ -220,6 +226,7 @@ func (j *judge) firewallRulesStep(node string, port *PortFindings) Step {
 			because(reason.FirewallDrops.For(node, whose, firewall.Chain, firewall.remedyFor(whose)))
 	}
 	dropsEveryone := all && !firewall.Selective
+
 	switch {
 	case port.ServiceProxy != nil:
 		return j.newStep("", Untried, "not checked, because kube-proxy or its replacement handles these packets")

@@ -111,10 +111,12 @@ func (j *judge) replyPastRouter(client netip.Addr) reason.Finding {
 	if client == j.addr || j.isNodeAddress(client) {
 		return reason.Finding{}
 	}
+
 	family := "ip6"
 	if j.addr.Is4() {
 		family = "ip"
 	}
+
 	for _, node := range j.serving {
 		saw := j.vipByNode[node]
 		back := saw.ReturnRoutes[client]

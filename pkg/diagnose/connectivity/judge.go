@@ -35,6 +35,7 @@ func newJudge(facts *Facts, way *Target, frontend *v1alpha1.Frontend) *judge {
 		Facts: facts, Target: way, frontend: frontend, addr: addressOf(way.VIP), call: Call{Detail: "skipped because of --no-connect"},
 		vipByNode: map[string]*VIPFindings{}, ports: map[string]*PortFindings{},
 	}
+
 	for _, node := range slices.Sorted(maps.Keys(facts.Findings)) {
 		saw := facts.Findings[node].VIPs[way.VIP.Name]
 		if saw == nil {
@@ -48,6 +49,7 @@ func newJudge(facts *Facts, way *Target, frontend *v1alpha1.Frontend) *judge {
 			j.serving = append(j.serving, node)
 		}
 	}
+
 	if frontend != nil {
 		j.backends = j.collectBackends()
 		j.policies = facts.Services[ServiceOf(frontend)].ingressPolicies()
@@ -63,6 +65,7 @@ func (j *judge) path() Path {
 	if j.VIP.Spec.ByBGP() {
 		path.Steps = append(path.Steps, j.routersStep())
 	}
+
 	if f := j.frontend; f != nil {
 		if j.Wording == reason.InCluster { // fairlead-lb has no Services
 			path.Service = ServiceOf(f)
@@ -70,11 +73,13 @@ func (j *judge) path() Path {
 		path.Port = f.Port
 		path.EndPort = f.EndPort
 		path.Protocol = string(f.Protocol)
+
 		backends := append(j.backendSteps(), j.realServerSteps()...)
 		path.Steps = slices.Concat(path.Steps, j.conntrackSteps(), j.flowtableSteps(), j.firewallSteps(anyBroken(backends)), j.relaySteps(),
 			j.stepsPerNode(stepTables, j.tablesStep), j.serviceProxySteps(backends), j.tunnelSteps(), backends, j.gatewaySteps(),
 			j.returnRouteSteps(), j.nextHolderSteps(), j.egressPolicySteps(), j.egressSteps())
 		path.Steps = append(j.clientSteps(path.Steps), path.Steps...)
+
 		path.depth = j.probeDepth()
 		node := j.nodeCall()
 		callerAnswered := j.call.Outcome == Answered && !j.callerHasVIP()
@@ -84,6 +89,7 @@ func (j *judge) path() Path {
 		path.otherClients = j.otherClients()
 		path.hadClient = callerTried || nodeTried
 	}
+
 	// A standby of fairlead-lb cannot query the holder, so its own probes are all that it can know.
 	if j.OnBalancer && slices.ContainsFunc(path.Steps, func(s Step) bool { return s.State == OK }) {
 		path.unknown = false
@@ -148,6 +154,7 @@ func (j *judge) stepsPerNode(name string, of func(node string, port *PortFinding
 	if len(j.serving) == 0 {
 		return []Step{j.newStep(name, Untried, "%s", j.whyUnseen())}
 	}
+
 	var nodes [][]string
 	for _, node := range j.serving {
 		s := of(node, j.ports[node])
@@ -159,10 +166,12 @@ func (j *judge) stepsPerNode(name string, of func(node string, port *PortFinding
 		}
 		nodes[i] = append(nodes[i], node)
 	}
+
 	for i := range steps {
 		steps[i].Name = name
 		steps[i].Seen = listNames(nodes[i]) + ": " + steps[i].Seen
 	}
+
 	unseen := slices.DeleteFunc(slices.Clone(j.Announcers), func(node string) bool { return slices.Contains(j.serving, node) })
 	if j.Holder != "" && !slices.Contains(j.serving, j.Holder) && !slices.Contains(unseen, j.Holder) {
 		unseen = append(unseen, j.Holder)

@@ -183,6 +183,7 @@ func (j *judge) openPortPath() Path {
 // openPortCallerStep judges this machine's connections to an open port. explained is true if another step is Broken.
 func (j *judge) openPortCallerStep(explained bool) Step {
 	s := j.newStep(stepCaller, OK, "from %s: %s", j.call.From, j.call)
+
 	switch {
 	case j.call.Reply == NoDatagram:
 		return j.newStep(stepCaller, Untried, "%s. A UDP server that listens on all addresses may also reply from the {node}'s own address, "+

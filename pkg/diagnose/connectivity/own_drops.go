@@ -88,6 +88,7 @@ func (j *judge) ownDropSteps() (steps []Step) {
 			if d.Closed {
 				found = j.whyClosed(node, d)
 			}
+
 			switch {
 			case named[found], j.isNodeAddress(d.Client), !d.isFor(j.frontend) && slices.ContainsFunc(j.Frontends, d.isFor):
 			case !d.Closed && (!d.matches(j.frontend) || j.mayBeCaller(d.Client)):
@@ -101,6 +102,7 @@ func (j *judge) ownDropSteps() (steps []Step) {
 			named[found] = true
 		}
 	}
+
 	steps = append(steps, others...)
 	return steps[:min(len(steps), maxListed)]
 }

@@ -80,6 +80,7 @@ func (j *judge) judgeRealServer(t *probedBackend, node string, found *RealServer
 	}
 	callerFails := j.callerFails() && !j.callerBypassesDSR()
 	clientFails := callerFails || (j.fails(j.nodeCall()) && !j.nodeMayBeExcluded())
+
 	switch {
 	case found.Reply == model.SYNAccepted && brokenShare*found.Stuck > found.Stuck+found.Answered:
 		return j.stuckClientsStep(t.addr.Addr(), node, found)

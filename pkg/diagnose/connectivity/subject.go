@@ -38,11 +38,13 @@ func (p PortFilter) Apply(target *Target, services map[string]Service) error {
 	if p.port == 0 {
 		return nil
 	}
+
 	all := model.Map(target.Frontends, (*v1alpha1.Frontend).Ports)
 	target.Frontends = slices.DeleteFunc(target.Frontends, func(f *v1alpha1.Frontend) bool {
 		otherProtocol := p.protocol != "" && !strings.EqualFold(p.protocol, string(f.Protocol))
 		return otherProtocol || p.port < f.Port || p.port > max(f.Port, f.EndPort)
 	})
+
 	protocol := corev1.Protocol(cmp.Or(strings.ToUpper(p.protocol), string(target.Listeners.protocolOf(uint16(p.port)))))
 	switch service, port := findNodePort(services, target.VIP, p.port, p.protocol); {
 	case len(target.Frontends) > 0:

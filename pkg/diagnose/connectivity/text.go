@@ -21,16 +21,19 @@ const shownBackends = 8
 func (r Result) Write(w io.Writer) error {
 	p := &printer{explained: map[string]bool{}}
 	p.printLine(r.Summary)
+
 	if i := slices.IndexFunc(r.Paths, func(path Path) bool { return path.firstBroken() != nil }); i >= 0 {
 		first := r.Paths[i].firstBroken()
 		p.printLine("Cause:  " + reason.Sentences(first.Cause))
 		p.printLine("Remedy: " + reason.Sentences(first.Remedy))
 		p.explained[first.Cause] = true
 	}
+
 	for _, paths := range groupEqualPaths(r.Paths) {
 		p.printLine("")
 		p.printPaths(paths)
 	}
+
 	if len(r.Unread) > 0 || r.Proof != "" {
 		p.printLine("")
 	}
@@ -40,6 +43,7 @@ func (r Result) Write(w io.Writer) error {
 	if r.Proof != "" {
 		p.printLine(r.Proof)
 	}
+
 	_, err := io.WriteString(w, p.String())
 	return err
 }
@@ -71,6 +75,7 @@ func (p *printer) printPaths(paths []Path) {
 		title = path.Address + ", ports " + portsOf(paths)
 	}
 	p.printLine(strings.TrimSpace(path.Service + " " + title))
+
 	lines := map[State]int{}
 	hidden := map[State]int{}
 	first := true // no broken step has been printed yet
@@ -83,6 +88,7 @@ func (p *printer) printPaths(paths []Path) {
 			hidden[s.State] += len(steps)
 			continue
 		}
+
 		p.printStep(s.State, titleOf(s.Name), seenOf(steps, len(paths) > 1))
 		isFirstBroken := s.State == Broken && first
 		isNewWarning := s.State == Warning && !p.explained[s.Remedy]
@@ -93,6 +99,7 @@ func (p *printer) printPaths(paths []Path) {
 		}
 		first = first && s.State != Broken
 	}
+
 	for _, state := range []State{Broken, Warning, Failed, Untried, OK} {
 		if hidden[state] > 0 {
 			p.printStep(state, stepBackend, fmt.Sprintf("%d more; use -o json to list them", hidden[state]))

@@ -33,6 +33,7 @@ func (c *Cluster) checkConfigMaps(p *Part, in *Installation) {
 		if !in.mapsAddresses(cm) {
 			continue
 		}
+
 		name := "ConfigMap " + cm.Namespace + "/" + cm.Name
 		mappings, err := viprequest.FromConfigMap(cm.Data)
 		var inConditions []string
@@ -44,6 +45,7 @@ func (c *Cluster) checkConfigMaps(p *Part, in *Installation) {
 					m.Keys[0], m.Addr, cm.Namespace, cm.Name))
 			}
 		}
+
 		if joined, ok := err.(interface{ Unwrap() []error }); ok {
 			for _, line := range joined.Unwrap() {
 				if !slices.Contains(inConditions, line.Error()) {

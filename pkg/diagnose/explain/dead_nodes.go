@@ -40,6 +40,7 @@ func (c *Cluster) judgeDeadNodes() (dead map[string]bool, cutOff []cutOffNode) {
 	dead = map[string]bool{}
 	silent := c.silentNodes()
 	reported, unreached := nodePairs{}, nodePairs{}
+
 	for node := range c.live {
 		info := c.facts.Heartbeats[node].Info
 		for _, other := range slices.Concat(info.DeadNodes, info.PodsUnreached) {
@@ -48,6 +49,7 @@ func (c *Cluster) judgeDeadNodes() (dead map[string]bool, cutOff []cutOffNode) {
 			}
 		}
 	}
+
 	for node := range c.live {
 		for _, other := range c.facts.Heartbeats[node].Info.DeadNodes {
 			// An inactive speaker does not renew its heartbeat, so nothing shows whether its node is running. Assume
@@ -61,6 +63,7 @@ func (c *Cluster) judgeDeadNodes() (dead map[string]bool, cutOff []cutOffNode) {
 			}
 		}
 	}
+
 	return dead, nameCutOffNodes(reported, unreached)
 }
 

@@ -17,11 +17,13 @@ func (m *migration) forecastExternalIPs(service *corev1.Service) (texts []string
 	if service.DeletionTimestamp != nil {
 		return nil
 	}
+
 	for _, text := range service.Spec.ExternalIPs {
 		addr, err := netip.ParseAddr(text)
 		if err != nil || m.ofNodes.Contains(addr) || slices.Contains(ingressAddresses(service), addr) {
 			continue
 		}
+
 		steps := ""
 		if m.allocator.PoolFor(service.Namespace, addr) == "" {
 			steps = "add it to a VIPPool, "
@@ -29,6 +31,7 @@ func (m *migration) forecastExternalIPs(service *corev1.Service) (texts []string
 		if service.Spec.Type != corev1.ServiceTypeLoadBalancer {
 			steps += "change the Service's type to LoadBalancer, "
 		}
+
 		texts = append(texts, fmt.Sprintf("has %[1]s in spec.externalIPs, which Fairlead does not announce. If the old load balancer "+
 			"announces the address, it will stop working. To keep it, %[2]sset the annotation %[3]s=%[1]s, and remove the address from "+
 			"spec.externalIPs", addr, steps, viprequest.AnnotationAddresses))

@@ -25,13 +25,16 @@ func (in *Installation) whyOtherClass(service *corev1.Service, pools map[string]
 			cause += " by default"
 		}
 	}
+
 	if len(service.Status.LoadBalancer.Ingress) == 0 {
 		return fmt.Sprintf("%s. To use Fairlead, recreate the Service with spec.loadBalancerClass %s (the field is immutable)", cause, class)
 	}
+
 	addresses := strings.Join(model.Map(ingressAddresses(service), netip.Addr.String), ",")
 	if addresses == "" {
 		return cause + ". Another load balancer has allocated its address"
 	}
+
 	cause += fmt.Sprintf(". Another load balancer has allocated %s, which stops working without that load balancer", addresses)
 	recreate := fmt.Sprintf("recreate the Service with spec.loadBalancerClass %s and the annotation %s=%s",
 		class, viprequest.AnnotationAddresses, addresses)

@@ -77,6 +77,7 @@ func (p Port) describeForwarding() (text string) {
 	if p.Local {
 		text += ", pods of the same node only"
 	}
+
 	text += ", by " + string(p.Forwarding)
 	switch {
 	case p.Wanted != "":
@@ -86,6 +87,7 @@ func (p Port) describeForwarding() (text string) {
 	case len(p.MasqueradedOn) > 0:
 		text += " (by Masquerade to " + listNames(p.MasqueradedOn, len(p.MasqueradedOn)) + ")"
 	}
+
 	if p.ProxyProtocol != "" {
 		text += ", with the PROXY protocol " + string(p.ProxyProtocol)
 	}
@@ -109,6 +111,7 @@ func (c *Cluster) ports(vip *v1alpha1.VIP, service *corev1.Service) (out []Port)
 		name, ports, _ := strings.Cut(entry, " ")
 		unserved[name] = strings.Fields(ports)
 	}
+
 	remarked := map[string]bool{}
 	nodes := c.liveNodes()
 	for _, f := range vip.Spec.Frontends {
@@ -123,10 +126,12 @@ func (c *Cluster) ports(vip *v1alpha1.VIP, service *corev1.Service) (out []Port)
 			p.TargetPort = targetPort(service, &f)
 			p.Local = f.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal
 		}
+
 		ports, listed := unserved[p.Service]
 		p.Unserved = listed && (len(ports) == 0 || slices.Contains(ports, f.Ports()))
 		p.MasqueradedOn = slices.DeleteFunc(slices.Clone(nodes),
 			func(node string) bool { return p.Local || c.tunnelFailure(node, vip, &f) == "" })
+
 		remark := reason.ForwardingProblemsOf(vip).Of(p.Service).Find(reason.Masqueraded)
 		named := remark != nil && remark.Port == f.Ports()
 		p.resolveForwarding(named, remarked[p.Service], len(nodes))

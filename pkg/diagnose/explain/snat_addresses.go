@@ -35,6 +35,7 @@ func (c *Cluster) sourceIPs(a *Answer, vip *v1alpha1.VIP) *SourceIPs {
 	if err != nil || !slices.ContainsFunc(a.Ports, Port.seesNodes) {
 		return nil
 	}
+
 	candidacy := c.candidates[vip.Name]
 	nodes := model.Distinct(singleLine(a.Node), candidacy.Nodes, slices.Collect(maps.Keys(candidacy.Ranks)))
 	var out SourceIPs
@@ -47,6 +48,7 @@ func (c *Cluster) sourceIPs(a *Answer, vip *v1alpha1.VIP) *SourceIPs {
 			out.Unknown = append(out.Unknown, node)
 		}
 	}
+
 	if len(out.Addresses) == 0 {
 		return nil
 	}
@@ -59,6 +61,7 @@ func (a Answer) sourceIPLines() []string {
 	if a.SourceIPs == nil {
 		return nil
 	}
+
 	list := strings.Join(shorten(model.Map(a.SourceIPs.Addresses, netip.Addr.String), sectionLines, "-o json"), ", ")
 	lines := []string{"pods see connections coming from " + list}
 	if slices.ContainsFunc(a.Ports, func(p Port) bool { return p.ProxyProtocol != "" }) {
@@ -67,6 +70,7 @@ func (a Answer) sourceIPLines() []string {
 	if unknown := a.SourceIPs.Unknown; len(unknown) > 0 {
 		lines = append(lines, "not known for "+listNames(unknown, len(unknown)))
 	}
+
 	hidesClients := slices.ContainsFunc(a.Ports, func(p Port) bool { return p.seesNodes() && p.ProxyProtocol == "" })
 	switch {
 	case a.SourceIPs.hasCilium:
@@ -74,6 +78,7 @@ func (a Answer) sourceIPLines() []string {
 	case hidesClients:
 		lines = append(lines, "NetworkPolicies must allow these addresses, and also the client IPs")
 	}
+
 	if a.Inactive > 0 {
 		lines = append(lines, "nodes whose speaker is on standby are not listed, and will use their own corresponding addresses when they "+
 			"become active")

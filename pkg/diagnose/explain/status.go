@@ -83,6 +83,7 @@ func NewStatus(facts Facts, in Installation) Status {
 	facts.DaemonSets = in.DaemonSets
 	c := newCluster(facts)
 	s := Status{Unread: facts.Unread}
+
 	leases := facts.Heartbeats != nil
 	for _, topic := range []struct {
 		name  string
@@ -109,6 +110,7 @@ func NewStatus(facts Facts, in Installation) Status {
 		}
 		s.Parts = append(s.Parts, part)
 	}
+
 	s.addReboots(c, &in)
 	s.summarize(&in)
 	return s

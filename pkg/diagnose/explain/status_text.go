@@ -43,6 +43,7 @@ func (s *Status) Write(w io.Writer, all bool) error {
 		fmt.Fprintf(&b, notTestedHint+"\n", "NAMESPACE/SERVICE")
 	}
 	b.WriteString("\n")
+
 	for _, part := range slices.SortedStableFunc(slices.Values(s.Parts), func(a, b Part) int {
 		return cmp.Compare(slices.Index(worstFirst, a.State), slices.Index(worstFirst, b.State))
 	}) {
@@ -62,9 +63,11 @@ func (s *Status) Write(w io.Writer, all bool) error {
 			fmt.Fprintf(&b, "  %s\n", printable.Line(line))
 		}
 	}
+
 	for _, line := range s.Unread {
 		fmt.Fprintf(&b, "Not read: %s\n", printable.Line(line))
 	}
+
 	_, err := io.WriteString(w, b.String())
 	return err
 }
@@ -87,12 +90,14 @@ func (ns Notes) mergeAddresses() Notes {
 		}
 		return n.verdict.About("each address")
 	}
+
 	var out Notes
 	for _, notes := range model.GroupBy(ns, verdictOf) {
 		if len(notes) == 1 {
 			out = append(out, notes[0])
 			continue
 		}
+
 		joined := Note{Message: verdictOf(notes[0])}
 		for _, note := range notes {
 			for _, object := range note.Objects {

@@ -32,6 +32,7 @@ func PendingServices(facts Facts, in Installation) (pending []PendingService) {
 			hasVIP[name] = true
 		}
 	}
+
 	rules := in.serviceRules()
 	for i := range in.Services {
 		service := &in.Services[i]

@@ -27,6 +27,7 @@ func (a Answer) Write(w io.Writer) error {
 		b.WriteString(printable.Line(fmt.Sprintf(notTestedHint, cmp.Or(a.subject, a.Address))) + "\n")
 	}
 	b.WriteString("\n")
+
 	for _, section := range []struct {
 		title string
 		lines []string
@@ -65,6 +66,7 @@ func (a Answer) Write(w io.Writer) error {
 			title = ""
 		}
 	}
+
 	_, err := io.WriteString(w, b.String())
 	return err
 }
@@ -87,6 +89,7 @@ func (a Answer) problemLines() (lines []string) {
 			lines = append(lines, fmt.Sprintf("%s, for %s: %s", p.Reason, a.ago(p.Since), p.Message))
 		}
 	}
+
 	for _, remark := range a.remarks {
 		alone := reason.ForwardingProblems{remark}
 		if !slices.Contains(onSettings, remark) && alone.Unanswered() != a.Verdict {
