@@ -92,6 +92,7 @@ func (d *poolDraft) applyAdvertisements(onLAN, byBGP []*advertisement) bool {
 	if len(lan.all) > 0 && len(bgp.all) > 0 {
 		lan, bgp = d.alignLANAndBGP(lan, bgp)
 	}
+
 	omitsServices := func(set advertisementSet) bool { return len(set.all) > 0 && !set.services.covers(d.services) }
 	for _, a := range slices.Concat(lan.all, bgp.all) {
 		if !a.services.covers(d.services) && (omitsServices(lan) || omitsServices(bgp)) {
@@ -99,6 +100,7 @@ func (d *poolDraft) applyAdvertisements(onLAN, byBGP []*advertisement) bool {
 				"pool "+d.name+" therefore allocates addresses only to the selected Services. Create another pool for the other Services")
 		}
 	}
+
 	if len(bgp.all) > 0 {
 		d.services = bgp.services
 		d.spec.Announce = []v1alpha1.Announcement{v1alpha1.AnnounceBGP}
@@ -111,6 +113,7 @@ func (d *poolDraft) applyAdvertisements(onLAN, byBGP []*advertisement) bool {
 		}
 		d.applyLAN(lan)
 	}
+
 	return len(lan.all)+len(bgp.all) > 0
 }
 
@@ -160,6 +163,7 @@ func (d *poolDraft) applyLAN(s advertisementSet) {
 			differences++
 		}
 	}
+
 	if differences > 1 {
 		o.noteObject(fmt.Sprintf("has %ss that cannot be merged into one pool, because they use different combinations of nodes, "+
 			"interfaces and Services (%s)",
@@ -171,6 +175,7 @@ func (d *poolDraft) applyLAN(s advertisementSet) {
 			d.services = services
 		}
 	}
+
 	for _, a := range s.all {
 		d.spec.Interfaces = unique(append(d.spec.Interfaces, a.interfaces...))
 	}
@@ -180,6 +185,7 @@ func (d *poolDraft) applyLAN(s advertisementSet) {
 			"Fairlead uses the one in the VIP's subnet, or else the first that exists on the node. "+
 				"If the nodes have no address in the pool's subnet, keep only the right one in spec.interfaces")
 	}
+
 	d.selectNodes(first.nodeField, s.nodes())
 }
 
@@ -229,6 +235,7 @@ func communitiesOf(named map[string]string, fields ...*node) (out []v1alpha1.Com
 		if number, err := strconv.ParseUint(value, 10, 32); err == nil {
 			value = fmt.Sprintf("%d:%d", number>>16, number&0xffff)
 		}
+
 		value = strings.TrimPrefix(value, "large:")
 		numbers := strings.Split(value, ":")
 		bits := 0
@@ -238,6 +245,7 @@ func communitiesOf(named map[string]string, fields ...*node) (out []v1alpha1.Com
 		case 3: // a large community
 			bits = 32
 		}
+
 		if bits == 0 || slices.ContainsFunc(numbers, func(text string) bool {
 			_, err := strconv.ParseUint(text, 10, bits)
 			return err != nil

@@ -18,6 +18,7 @@ func (r *Result) KeepAvoidedAddresses(addresses []ServiceAddress) (notes []strin
 		if !pool.Spec.AvoidBuggyIPs {
 			continue
 		}
+
 		all, _ := iprange.Parse(pool.Spec.Addresses) // a converted pool has only valid entries
 		var avoided []v1alpha1.AddressRange
 		for _, addr := range used {
@@ -28,6 +29,7 @@ func (r *Result) KeepAvoidedAddresses(addresses []ServiceAddress) (notes []strin
 		if len(avoided) == 0 {
 			continue
 		}
+
 		static := r.splitPool(i, "static", avoided)
 		notes = append(notes, fmt.Sprintf("VIPPool/%s was added, so that Services keep the addresses that spec.avoidBuggyIPs removes from VIPPool %q",
 			static.Name, pool.Name))

@@ -53,10 +53,12 @@ func (c *collector) addPeer(d peerDraft) (name string, ok bool) {
 		d.keepalive.note("has no equivalent in Fairlead", "the keepalive interval is always one third of spec.holdSeconds")
 	}
 	d.password.ignore() // a password gets its own note below, but only if the peer is converted
+
 	spec, ok := d.spec()
 	if !ok || !allLimitsConverted(d.limits, "BGP peer "+d.name) {
 		return "", false
 	}
+
 	d.setSource(&spec)
 	// Graceful restart is off by default in the source load balancers, but on in Fairlead. Disable it only if the input
 	// does so explicitly, or uses BFD: with both enabled, a router may keep the routes of a dead node.
@@ -64,16 +66,19 @@ func (c *collector) addPeer(d peerDraft) (name string, ok bool) {
 	if lacksGraceful && (d.graceful.isSet() || d.bfd) {
 		spec.GracefulRestart = new(false)
 	}
+
 	var exact bool
 	spec.NodeSelector, exact = anyOf(d.nodes)
 	if !exact {
 		d.limits[0].noteValue("", "cannot be combined into a single node selector",
 			"only the first selector is converted. Create a separate BGPPeer for each of the other selectors")
 	}
+
 	name, problem := c.uniqueName(c.peerNames, d.name)
 	if problem != "" {
 		d.router.object().noteValue(d.name, problem, "the converted BGPPeer is named "+name)
 	}
+
 	if hold != 0 {
 		spec.HoldSeconds = int32(min(max(hold/time.Second, minHoldSeconds), maxHoldSeconds))
 		if time.Duration(spec.HoldSeconds)*time.Second != hold {
@@ -85,6 +90,7 @@ func (c *collector) addPeer(d peerDraft) (name string, ok bool) {
 			"run \"kubectl -n fairlead-system create secret generic fairlead-bgp --from-literal="+name+
 				"=PASSWORD\", with one --from-literal for each BGPPeer that has a password")
 	}
+
 	c.result.Peers = append(c.result.Peers, v1alpha1.BGPPeer{
 		APIVersion: v1alpha1.SchemeGroupVersion.String(), Kind: "BGPPeer",
 		Name: name,
@@ -107,6 +113,7 @@ func (d peerDraft) setSource(spec *v1alpha1.BGPPeerSpec) {
 			spec.SourceAddress = source.String()
 		}
 	}
+
 	switch field := d.sourceInterface; {
 	case field == nil || !field.isSet():
 	case spec.SourceAddress != "":
@@ -129,6 +136,7 @@ func (d peerDraft) spec() (spec v1alpha1.BGPPeerSpec, ok bool) {
 	asn, problem := asnOf(d.asn)
 	anyASN := !d.asn.isSet() || d.asn.value == "0"
 	router, err := netip.ParseAddr(d.router.text())
+
 	switch {
 	case localProblem != "":
 		d.localASN.note(localProblem, leftOut)
@@ -141,6 +149,7 @@ func (d peerDraft) spec() (spec v1alpha1.BGPPeerSpec, ok bool) {
 	default:
 		ok = true
 	}
+
 	spec = v1alpha1.BGPPeerSpec{LocalASN: local, BFD: d.bfd}
 	if !anyASN {
 		spec.ASN = &asn

@@ -54,6 +54,7 @@ func (d *poolDraft) setAggregate(all []*advertisement) v1alpha1.Aggregate {
 		}
 		return max(a, b)
 	}
+
 	lengths := d.lengthsOf(all[0])
 	for _, a := range all[1:] {
 		other := d.lengthsOf(a)
@@ -64,6 +65,7 @@ func (d *poolDraft) setAggregate(all []*advertisement) v1alpha1.Aggregate {
 		lengths.IPv4Length = narrower(lengths.IPv4Length, other.IPv4Length)
 		lengths.IPv6Length = narrower(lengths.IPv6Length, other.IPv6Length)
 	}
+
 	if lengths != (v1alpha1.Aggregate{}) {
 		d.spec.Aggregate = &lengths
 	}
@@ -78,6 +80,7 @@ func (d *poolDraft) setBGPPeers(routers []router, named bool) {
 	if !slices.Contains(d.spec.Announce, v1alpha1.AnnounceBGP) {
 		return
 	}
+
 	o, lengths := d.from.object(), d.setAggregate(d.routes)
 	for _, r := range routers {
 		own := slices.DeleteFunc(slices.Clone(d.routes), func(a *advertisement) bool { return !r.gets(a) })
@@ -94,6 +97,7 @@ func (d *poolDraft) setBGPPeers(routers []router, named bool) {
 				"that peer will not receive any routes of pool "+d.name+". Create another pool that lists the peer in spec.bgpPeers")
 		}
 	}
+
 	switch {
 	case len(d.spec.BGPPeers) == len(routers) && !named:
 		d.spec.BGPPeers = nil

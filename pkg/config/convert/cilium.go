@@ -105,12 +105,14 @@ func ciliumInterfaces(patterns []*node) (names []string) {
 					"If the nodes have no address in that subnet, list the names there")
 			continue
 		}
+
 		names = append(names, name[1])
 		if !strings.HasSuffix(pattern.text(), "$") {
 			pattern.note("also matches longer names, such as "+name[1]+".100, but Fairlead needs exact interface names",
 				"if VIPs are on such an interface, add its name to spec.interfaces of their VIPPool")
 		}
 	}
+
 	if !isComplete {
 		return nil
 	}
@@ -126,6 +128,7 @@ func (c *cilium) convertPool(o *object) {
 		from: spec, name: o.Name, addressField: spec.get("blocks"), excludeField: spec.get("blocks"),
 		limits: []*node{selector, disabled, ends}, services: selectorList{requirementsOf(selectorOf(selector))},
 	}
+
 	withoutEnds := !ends.flag() && ends.isSet()
 	for _, block := range slices.Concat(d.addressField.items(), spec.get("cidrs").items()) {
 		if cidr := block.get("cidr").text(); cidr != "" {
@@ -138,6 +141,7 @@ func (c *cilium) convertPool(o *object) {
 		d.addresses = append(d.addresses,
 			strings.TrimSuffix(block.get("start").text()+"-"+block.get("stop").text(), "-"))
 	}
+
 	if disabled.flag() {
 		d.spec.AutoAssign = new(bool)
 		disabled.note("has no equivalent in Fairlead", "the converted pool has spec.autoAssign set to false, so it only allocates "+
@@ -148,6 +152,7 @@ func (c *cilium) convertPool(o *object) {
 			"the converted pool uses Layer 2. To keep your current behavior, add your CiliumBGPAdvertisements and "+
 				"CiliumL2AnnouncementPolicies to the input, and convert again")
 	}
+
 	for _, part := range c.byFamily(d) {
 		part.setBGPPeers(c.routersFor(strings.Join(part.addresses, ",")), false)
 		if c.withdraws {
@@ -185,11 +190,13 @@ func (d *poolDraft) splitNamespaces() bool {
 			}
 		}
 	}
+
 	if services.varies() && namespaces.varies() {
 		d.from.object().noteObject("selects Services by different labels in different namespaces",
 			"only the first selector is converted. Create a separate pool for each of the other selectors")
 		services, namespaces = services[:1], namespaces[:1]
 	}
+
 	d.services = services.merged()
 	d.spec.NamespaceSelectors = namespaces.merged().selectors()
 	return true

@@ -25,11 +25,13 @@ func (c *cilium) readBGP(objects []*object) {
 			c.convertAdvertisement(entry)
 		}
 	}
+
 	configs, hasFamilies := map[string]*object{}, false
 	for _, o := range ofKind(objects, "CiliumBGPPeerConfig") {
 		configs[o.Name] = o
 		hasFamilies = hasFamilies || o.get("spec.families").isSet()
 	}
+
 	c.sources = ciliumSources(objects)
 	clusters := ofKind(objects, "CiliumBGPClusterConfig")
 	complete := hasFamilies && len(ofKind(objects, "CiliumBGPAdvertisement")) > 0
@@ -44,6 +46,7 @@ func (c *cilium) readBGP(objects []*object) {
 	if len(clusters) > 0 {
 		c.bgp = slices.DeleteFunc(c.bgp, c.reachesNoRouter)
 	}
+
 	for _, o := range ofKind(objects, "CiliumBGPPeeringPolicy") {
 		for i, router := range o.get("spec.virtualRouters").items() {
 			c.convertVirtualRouter(router, fmt.Sprintf("%s-%d", o.Name, i))
@@ -99,6 +102,7 @@ func (c *cilium) convertAdvertisement(entry *node) {
 		selector.note("is not set, so Cilium does not advertise any Service", "the advertisement is not converted")
 		return
 	}
+
 	a := ciliumServices(selector)
 	named := entry.get("attributes.communities")
 	a.communities = communitiesOf(wellKnownCommunities, slices.Concat(
@@ -120,6 +124,7 @@ func (c *cilium) convertPeer(instance, peer *node, configs map[string]*object, c
 	if o := configs[reference.get("name").text()]; o != nil {
 		config = o.get("spec")
 	}
+
 	router := ciliumRouter{from: peer}
 	switch {
 	case reference.isSet() && config.parent == reference:
@@ -139,6 +144,7 @@ func (c *cilium) convertPeer(instance, peer *node, configs map[string]*object, c
 			return
 		}
 	}
+
 	d := ciliumSession(config, config.get("timers"), config.get("transport"))
 	d.name, d.localASN = name, instance.get("localASN")
 	d.asn = peer.get("peerASN")
@@ -150,6 +156,7 @@ func (c *cilium) convertPeer(instance, peer *node, configs map[string]*object, c
 			"by default, Fairlead peers with a node's IPv6 default gateway only if the node has no IPv4 gateway. "+
 				"List the routers in spec.addresses of the BGPPeer", "ipv4")
 	}
+
 	config.get("ebgpMultihop").ignore() // Fairlead's sessions always allow multihop
 	d.source = peer.get("localAddress")
 	d.sourceInterface = config.get("transport.sourceInterface")
@@ -161,6 +168,7 @@ func (c *cilium) convertPeer(instance, peer *node, configs map[string]*object, c
 		config.get("bfd.receiveIntervalMilliseconds").noEquivalent(remedyBFD, "300")
 		config.get("bfd.detectionMultiplier").noEquivalent(remedyBFD, "3")
 	}
+
 	c.addRouter(d, router, c.sources[ciliumPeer{instance.get("name").value, name}]...)
 }
 
@@ -174,6 +182,7 @@ func (c *cilium) advertisementsByFamily(families *node) map[string][]*advertisem
 		if !isIP || family.get("safi").value != "unicast" {
 			continue
 		}
+
 		afi.ignore()
 		family.get("safi").ignore()
 		for _, selector := range validSelectors(field) {
@@ -219,6 +228,7 @@ func (c *cilium) convertVirtualRouter(from *node, name string) {
 	if pods := from.get("exportPodCIDR"); pods.flag() {
 		notePodRoutes(pods)
 	}
+
 	selector := from.get("serviceSelector")
 	kinds := from.get("serviceAdvertisements")
 	if !selector.exists() || (kinds.isSet() && !announcesLoadBalancers(kinds)) {
@@ -227,9 +237,11 @@ func (c *cilium) convertVirtualRouter(from *node, name string) {
 			"these BGP peers are not converted")
 		return
 	}
+
 	a := ciliumServices(selector)
 	c.bgp = append(c.bgp, a)
 	learns := map[string][]*advertisement{"ipv4": {a}, "ipv6": {a}}
+
 	for i, neighbor := range from.get("neighbors").items() {
 		d := ciliumSession(neighbor, neighbor, neighbor)
 		d.name = fmt.Sprintf("%s-%d", name, i)

@@ -34,6 +34,7 @@ func (d peerDraft) bySource(sources []*node) []peerDraft {
 	if len(sources) == 0 {
 		return []peerDraft{d}
 	}
+
 	forHostnames := func(operator metav1.LabelSelectorOperator, names ...string) peerDraft {
 		var selector metav1.LabelSelector
 		if len(d.nodes) > 0 { // Cilium allows only one node selector
@@ -45,6 +46,7 @@ func (d peerDraft) bySource(sources []*node) []peerDraft {
 		out.nodes = []metav1.LabelSelector{selector}
 		return out
 	}
+
 	var names []string
 	var drafts []peerDraft
 	for _, source := range sources {
@@ -56,5 +58,6 @@ func (d peerDraft) bySource(sources []*node) []peerDraft {
 		names = append(names, name)
 		drafts = append(drafts, own)
 	}
+
 	return slices.Insert(drafts, 0, forHostnames(metav1.LabelSelectorOpNotIn, names...))
 }

@@ -72,6 +72,7 @@ func Convert(inputs ...Input) (Result, error) {
 		reader: yamlfile.Reader{Limit: Limit}, notes: map[Note]bool{},
 		poolNames: names{}, reservationNames: names{}, peerNames: names{},
 	}
+
 	var objects []*object
 	for _, input := range inputs {
 		found, err := c.read(input)
@@ -81,6 +82,7 @@ func Convert(inputs ...Input) (Result, error) {
 		objects = append(objects, found...)
 	}
 	objects = removeDuplicates(objects)
+
 	var spans []resultSpan
 	for _, b := range balancers {
 		var own []*object
@@ -91,6 +93,7 @@ func Convert(inputs ...Input) (Result, error) {
 			}
 			return false
 		})
+
 		c.balancer = b.name
 		pools, peers := len(c.result.Pools), len(c.result.Peers)
 		b.convert(c, own)
@@ -101,13 +104,16 @@ func Convert(inputs ...Input) (Result, error) {
 			pools: [2]int{pools, len(c.result.Pools)},
 			peers: [2]int{peers, len(c.result.Peers)},
 		})
+
 		for _, o := range own {
 			o.noteUnusedFields()
 		}
 	}
+
 	if len(c.invalid) > 0 {
 		return Result{}, errors.Join(c.invalid...)
 	}
+
 	c.restrictPoolsToOwnRouters(spans)
 	c.noteUnknown(objects)
 	c.noteOverlaps()

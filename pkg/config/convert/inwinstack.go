@@ -43,12 +43,14 @@ func inwinPool(spec *node, name string) poolDraft {
 			AvoidBuggyIPs: spec.get("avoidBuggyIPs").flag(), AvoidGatewayIPs: spec.get("avoidGatewayIPs").flag(),
 		},
 	}
+
 	for _, older := range []*node{spec.get("address"), spec.get("ipRange")} {
 		if older.isSet() && len(d.addresses) == 0 {
 			d.addresses = strings.Split(older.text(), ",")
 			d.addressField = older
 		}
 	}
+
 	// A v1alpha1 pool (with ipRange) assigns addresses automatically. In later versions that must be enabled
 	// explicitly.
 	assigns := spec.get("assignToNamespace").flag()
@@ -57,6 +59,7 @@ func inwinPool(spec *node, name string) poolDraft {
 		d.spec.AutoAssign = new(bool)
 	}
 	spec.get("ignoreNamespaceAnnotation").ignore() // Fairlead does not annotate namespaces
+
 	if names := unique(ignored.texts()); len(names) > 0 {
 		d.spec.NamespaceSelectors = []metav1.LabelSelector{{MatchExpressions: []metav1.LabelSelectorRequirement{
 			{Key: labelNamespace, Operator: metav1.LabelSelectorOpNotIn, Values: names},
@@ -74,11 +77,13 @@ func (c *collector) inwinIP(o *object, renamed map[string]string) {
 				"read the address from spec.address of the VIP object instead")
 		}
 	}
+
 	pool := o.get("spec.poolName")
 	claim := v1alpha1.VIP{
 		TypeMeta: metav1.TypeMeta{APIVersion: v1alpha1.SchemeGroupVersion.String(), Kind: "VIP"},
 		Spec:     v1alpha1.VIPSpec{Pool: pool.text()},
 	}
+
 	for _, path := range []string{"spec.wantedAddress", "spec.wantAddress", "status.address"} {
 		want := o.get(path)
 		if want.text() == "" {
@@ -92,11 +97,13 @@ func (c *collector) inwinIP(o *object, renamed map[string]string) {
 		claim.Spec.Address = addr.String()
 		break
 	}
+
 	if name, ok := renamed[pool.value]; ok {
 		claim.Spec.Pool = name
 	} else if pool.isSet() {
 		pool.note("is not in the input", "create a VIPPool with this name, or correct spec.pool")
 	}
+
 	claim.Name = c.reservationName(o)
 	c.result.Reservations = append(c.result.Reservations, claim)
 }

@@ -57,6 +57,7 @@ func convertKeepalived(c *collector, objects []*object) {
 	if len(lines) == 0 {
 		return
 	}
+
 	c.result.Map = &corev1.ConfigMap{
 		APIVersion: "v1", Kind: "ConfigMap",
 		Namespace: mapNamespace, Name: mapName,
@@ -67,6 +68,7 @@ func convertKeepalived(c *collector, objects []*object) {
 		c.result.Map.Data[name] = strings.Join(unique(services), "\n")
 		balances = balances || len(services) > 0
 	}
+
 	if balances {
 		c.noteBalancing()
 	}
@@ -100,6 +102,7 @@ func keepalivedEntry(field *node, lines map[string][]string) {
 		field.noteValue(iface, "specifies an interface, but Fairlead configures interfaces per pool",
 			"add the interface to spec.interfaces of the VIPPool that contains the address")
 	}
+
 	name := viprequest.VIPName(addr)
 	entries := strings.FieldsFunc(field.text(), func(r rune) bool { return r == '\n' || r == ',' })
 	entries = slices.DeleteFunc(entries, func(entry string) bool {
@@ -113,6 +116,7 @@ func keepalivedEntry(field *node, lines map[string][]string) {
 		}
 		return
 	}
+
 	for _, entry := range entries {
 		entry = strings.TrimSpace(entry)
 		method, err := checkEntry(entry)
@@ -121,6 +125,7 @@ func keepalivedEntry(field *node, lines map[string][]string) {
 				"the line is not converted. Use the format namespace/service or namespace/service:NAT")
 			continue
 		}
+
 		switch method {
 		case "DR":
 			field.noteValue(entry, "requests direct routing (DR)",

@@ -21,6 +21,7 @@ func (k *kubeVIPPods) convertRouters() {
 	d.sourceInterface = k.setting("bgp_sourceif", "sourceIF")
 	k.setting("bgp_routerid", "bgpRouterID").noEquivalent(remedyID)
 	k.env.get("bgp_routerinterface").noEquivalent(remedyID)
+
 	add := func() {
 		d.name = fmt.Sprintf("kube-vip-%d", len(c.result.Peers)+1)
 		c.addPeer(d)
@@ -31,6 +32,7 @@ func (k *kubeVIPPods) convertRouters() {
 		d.password = k.setting("bgp_peerpass", "peerPass")
 		add()
 	}
+
 	list := k.setting("bgp_peers", "bgppeers")
 	for i, text := range strings.Split(list.text(), ",") {
 		entry := &node{parent: list, name: index(i)}
@@ -50,6 +52,7 @@ func readKubeVIPPeer(entry *node, text string, d *peerDraft) bool {
 		address = strings.Trim(text[:end], "[")
 		rest = text[end+2:]
 	}
+
 	fields := make([]string, 7)
 	copy(fields, strings.SplitN(rest, ":", len(fields)))
 	if _, err := netip.ParseAddr(address); err != nil {
@@ -57,6 +60,7 @@ func readKubeVIPPeer(entry *node, text string, d *peerDraft) bool {
 			"the BGP peer is not converted. Use the format 192.0.2.1:ASN or [2001:db8::1]:ASN")
 		return false
 	}
+
 	d.router = entry.add("address", address)
 	d.asn = entry.add("AS", fields[0])
 	d.password = entry.add("password", fields[1])
@@ -66,6 +70,7 @@ func readKubeVIPPeer(entry *node, text string, d *peerDraft) bool {
 	if fields[4]+fields[6] != "" {
 		entry.noteValue("", "has next-hop (MP-BGP) settings or unknown fields", "these settings are not converted")
 	}
+
 	on, times, _ := strings.Cut(fields[5], ";")
 	d.bfd = isOn(entry.add("BFD", on))
 	if d.bfd && times != "300;300;3" && strings.Trim(times, ";") != "" {

@@ -51,6 +51,7 @@ func kubeVIPContainer(o *object) *node {
 func readKubeVIPPods(o *object) *kubeVIPPods {
 	container := kubeVIPContainer(o)
 	k := &kubeVIPPods{from: o, pod: container.parent.parent}
+
 	if o.Kind == "DaemonSet" {
 		ignoreFieldsOf[appsv1.DaemonSetSpec](o.get("spec"), "template")
 		o.get("spec.template.metadata").ignore()
@@ -62,6 +63,7 @@ func readKubeVIPPods(o *object) *kubeVIPPods {
 			other.noteValue(other.peek("name").value, "is not the kube-vip container", "it is not converted")
 		}
 	}
+
 	// Notes name a variable as env.NAME, and a flag as args.--NAME.
 	k.env, k.args = o.add("env", ""), o.add("args", "")
 	k.env.kind = goyaml.MappingNode
@@ -98,6 +100,7 @@ func (k *kubeVIPPods) readFlags(words []*node) {
 		if word == "manager" || isProgram {
 			continue
 		}
+
 		name, value, hasValue := strings.Cut(word, "=")
 		if !strings.HasPrefix(name, "-") || strings.ContainsAny(name, " \n") {
 			k.args.add(index(i), word)
@@ -164,6 +167,7 @@ func (k *kubeVIPPods) convert() bool {
 			setting.ignore("false") // all of kube-vip's boolean settings default to false
 		}
 	}
+
 	services := k.setting("svc_enable", "services")
 	controlPlane := k.setting("cp_enable", "controlplane")
 	if isOn(controlPlane) {
@@ -173,6 +177,7 @@ func (k *kubeVIPPods) convert() bool {
 		balances.note("enables load balancing for the API servers, which is not converted", "this does not affect Services. "+
 			version.LinkDocs("To load balance the API servers, run fairlead-lb with the field \"controlPlane\" (docs/tasks/control-plane.md)"))
 	}
+
 	if !isOn(services) && (services.isSet() || isOn(controlPlane)) {
 		k.setting("vip_arp", "arp").ignore()
 		k.setting("vip_interface", "interface").ignore()
@@ -222,6 +227,7 @@ func (k *kubeVIPPods) nodes() (selectors []metav1.LabelSelector, limits []*node)
 				return slices.Contains([]string{"Gt", "Lt"}, r.peek("operator").value)
 			})
 		})...)
+
 	hasLabel := func(key string) func(metav1.LabelSelector) bool {
 		return func(s metav1.LabelSelector) bool {
 			return requirementsOf(s).implies(requirements{{Key: key, Operator: metav1.LabelSelectorOpExists}})
@@ -232,12 +238,14 @@ func (k *kubeVIPPods) nodes() (selectors []metav1.LabelSelector, limits []*node)
 			return hasLabel(labelMaster)(s) && !hasLabel(labelControlPlane)(s)
 		})
 	}
+
 	if len(selectors) == 0 {
 		selectors = []metav1.LabelSelector{{}}
 	}
 	for i := range selectors {
 		selectors[i].MatchLabels = labelsOf(labels)
 	}
+
 	for _, label := range []string{labelControlPlane, labelMaster} {
 		if slices.ContainsFunc(selectors, hasLabel(label)) {
 			k.from.noteObject("runs on control plane nodes, so the converted objects select nodes with the label "+label,
@@ -259,6 +267,7 @@ func (k *kubeVIPPods) applyToPool(d *poolDraft) {
 	d.selectNodes(limits[0], selectors)
 	d.limits = append(d.limits, limits...)
 	d.spec.ClusterNetworks = podNetworks(k.env.get("egress_podcidr"))
+
 	onLAN := isOn(k.setting("vip_arp", "arp"))
 	if k.byBGP() {
 		d.spec.Announce = []v1alpha1.Announcement{v1alpha1.AnnounceBGP}
@@ -266,6 +275,7 @@ func (k *kubeVIPPods) applyToPool(d *poolDraft) {
 			d.spec.Announce = []v1alpha1.Announcement{v1alpha1.AnnounceLAN, v1alpha1.AnnounceBGP}
 		}
 	}
+
 	own := k.setting("vip_servicesinterface", "serviceInterface")
 	common := k.setting("vip_interface", "interface")
 	// Convert the interface setting only if kube-vip announces with ARP. Without ARP, kube-vip only uses the interface

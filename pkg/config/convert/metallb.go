@@ -50,6 +50,7 @@ func convertMetalLB(c *collector, objects []*object) {
 			m.named[community.get("name").text()] = community.get("value").text()
 		}
 	}
+
 	for _, o := range ofKind(sorted, "L2Advertisement") {
 		a := readAdvertisement(o.get("spec"))
 		a.interfaceField = o.get("spec.interfaces")
@@ -59,17 +60,20 @@ func convertMetalLB(c *collector, objects []*object) {
 			"and rename the field \"preference\" to \"nodeSelector\". The weights have the same meaning")
 		m.l2 = append(m.l2, a)
 	}
+
 	for _, o := range ofKind(sorted, "BGPAdvertisement") {
 		m.readBGP(o.get("spec"))
 	}
 	for _, o := range ofKind(sorted, "BFDProfile") {
 		o.get("spec").note("is not converted", remedyBFD)
 	}
+
 	peers := ofKind(sorted, "BGPPeer")
 	pools := ofKind(objects, "IPAddressPool")
 	m.convertPeers(peers)
 	m.complete = len(m.l2)+len(m.bgp)+len(peers) > 0
 	m.priority = convertPriorities(pools)
+
 	for _, o := range objects {
 		switch o.Kind {
 		case "IPAddressPool":

@@ -41,6 +41,7 @@ func (m *metallb) convertPeers(all []*object) {
 		converted[peer] = true
 		m.routers = append(m.routers, router{name, nodes, func(a *advertisement) bool { return gets[a] }})
 	}
+
 	for _, o := range all {
 		learns := slices.ContainsFunc(m.bgp, func(a *metallbAdvertisement) bool { return a.reaches(o.Name) })
 		if len(m.bgp) > 0 && !learns {
@@ -51,6 +52,7 @@ func (m *metallb) convertPeers(all []*object) {
 			add(o.Name, name, selectorListOf(validSelectors(o.get("spec.nodeSelectors").items()...)))
 		}
 	}
+
 	for _, a := range m.bgp {
 		for _, peer := range a.peers.children {
 			if !converted[peer.value] {
@@ -87,6 +89,7 @@ func (m *metallb) convertPeer(spec *node, name string) (string, bool) {
 		vrf.note("has no equivalent in Fairlead", "the BGP peer is not converted, because its sessions would run outside the VRF")
 		return "", false
 	}
+
 	dynamic := spec.get("dynamicASN")
 	dynamic.ignore("internal")
 	if dynamic.used {
@@ -97,10 +100,12 @@ func (m *metallb) convertPeer(spec *node, name string) (string, bool) {
 		d.localASN.ignore()
 		d.localASN = local
 	}
+
 	if secret := spec.get("passwordSecret"); secret.isSet() {
 		d.password.ignore()
 		d.password = secret
 	}
+
 	d.keepalive.ignore("0s")
 	spec.get("peerPort").noEquivalent(remedyPort, "179", "0")
 	spec.get("connectTime").noEquivalent(remedyTime)
@@ -111,5 +116,6 @@ func (m *metallb) convertPeer(spec *node, name string) (string, bool) {
 	spec.get("ebgpMultiHop").ignore()
 	spec.get("dualStackAddressFamily").ignore()
 	spec.get("disableMP").ignore("false")
+
 	return m.addPeer(d)
 }

@@ -32,10 +32,12 @@ func (m *metallb) convertConfigMap(text *node) {
 		text.fail(err)
 		return
 	}
+
 	documents := []*node{text}
 	if text.kind == goyaml.SequenceNode {
 		documents = text.children
 	}
+
 	routers := 0
 	for _, config := range documents {
 		for _, community := range config.get("bgp-communities").fields() {

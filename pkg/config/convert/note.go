@@ -29,6 +29,7 @@ func (n Note) String() string {
 	if n.Value != "" {
 		fmt.Fprintf(&b, "%q ", yamlfile.Shorten(n.Value))
 	}
+
 	b.WriteString(n.Problem + ".")
 	if n.Remedy != "" {
 		b.WriteString(" " + strings.ToUpper(n.Remedy[:1]) + n.Remedy[1:])
@@ -36,5 +37,6 @@ func (n Note) String() string {
 			b.WriteString(".")
 		}
 	}
+
 	return strings.Map(yamlfile.Printable, b.String())
 }

@@ -56,6 +56,7 @@ func (c *collector) addPool(d poolDraft) (name string, ok bool) {
 	spec.Exclude = parseRanges(d.excludeField, d.exclude)
 	spec.Namespaces = unique(spec.Namespaces)
 	spec.ServiceSelectors = d.services.selectors()
+
 	if !allLimitsConverted(d.limits, "pool "+d.name) {
 		return "", false
 	}
@@ -71,11 +72,13 @@ func (c *collector) addPool(d poolDraft) (name string, ok bool) {
 		d.limits[0].noteValue("", err.Error(), "the pool is not converted. Correct the field, and convert again")
 		return "", false
 	}
+
 	name, problem := c.uniqueName(c.poolNames, d.name)
 	if problem != "" {
 		o.noteValue(d.name, problem,
 			fmt.Sprintf("the converted pool is named %s. Update the Services that request it by name", name))
 	}
+
 	c.result.Pools = append(c.result.Pools, v1alpha1.VIPPool{
 		APIVersion: v1alpha1.SchemeGroupVersion.String(), Kind: "VIPPool",
 		Name: name,
@@ -97,10 +100,12 @@ func parseRanges(field *node, texts []string) []v1alpha1.AddressRange {
 		ranges = append(ranges, r)
 		out = append(out, v1alpha1.AddressRange(formatRange(text, r)))
 	}
+
 	out = unique(out)
 	if len(out) <= maxRanges {
 		return out
 	}
+
 	// Merge adjacent ranges to stay below the limit.
 	out = out[:0]
 	for _, r := range iprange.NewSet(ranges...).Ranges() {
@@ -252,6 +257,7 @@ func (c *collector) noteOverlaps() {
 		iprange.Range
 		index int // index in Result.Pools
 	}
+
 	var parts []part
 	for i, p := range c.result.Pools {
 		for _, entry := range p.Spec.Addresses {
@@ -260,6 +266,7 @@ func (c *collector) noteOverlaps() {
 		}
 	}
 	slices.SortStableFunc(parts, func(a, b part) int { return a.First.Compare(b.First) })
+
 	var furthest part
 	noted := map[[2]int]bool{}
 	for _, p := range parts {

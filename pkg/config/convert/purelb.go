@@ -34,12 +34,14 @@ func convertPureLB(c *collector, objects []*object) {
 			"Fairlead cannot get addresses from an external IPAM. Create a VIPPool with the addresses for this cluster")
 		spec.get("epic").noEquivalent(
 			"Fairlead cannot get addresses from an EPIC gateway. Create a VIPPool with addresses in a subnet of the nodes")
+
 		for _, pools := range []*node{spec.get("local"), spec.get("remote")} {
 			if pools.exists() {
 				c.purelbGroup(o, pools, agents)
 			}
 		}
 	}
+
 	for _, o := range agents {
 		purelbAgent(o.get("spec.local"))
 	}
@@ -50,6 +52,7 @@ func (c *collector) purelbGroup(o *object, pools *node, agents []*object) {
 	namespaces := o.get("spec.namespaces")
 	d := poolDraft{from: pools, name: o.Name, addresses: purelbAddresses(pools), addressField: pools,
 		limits: []*node{namespaces}, spec: v1alpha1.VIPPoolSpec{Namespaces: namespaces.texts()}}
+
 	for _, name := range []string{"skipIPv6DAD", "multiPool", "balancePools"} {
 		pools.get(name).ignore("false")
 	}
@@ -58,6 +61,7 @@ func (c *collector) purelbGroup(o *object, pools *node, agents []*object) {
 		namespaces.note("restricts the pool to these namespaces in Fairlead, whereas PureLB also allows other namespaces to use the pool",
 			"if other namespaces use the pool, add them to spec.namespaces of the VIPPool")
 	}
+
 	onRequest := o.Name != purelbDefault && !namespaces.isSet()
 	if onRequest {
 		d.spec.AutoAssign = new(bool)
@@ -68,6 +72,7 @@ func (c *collector) purelbGroup(o *object, pools *node, agents []*object) {
 			"is announced by a separate routing daemon, whose BGP peers are not in the input",
 			"the converted pool uses BGP. Create a BGPPeer for your routers"})
 	}
+
 	var nodes []metav1.LabelSelector
 	for _, agent := range agents {
 		field := agent.get("spec.nodeSelector")
@@ -75,6 +80,7 @@ func (c *collector) purelbGroup(o *object, pools *node, agents []*object) {
 		d.limits = append(d.limits, field)
 	}
 	d.selectNodes(d.limits[len(d.limits)-1], nodes)
+
 	if name, ok := c.addPool(d); ok && onRequest {
 		o.noteObject("is requested by Services with the annotation purelb.io/service-group="+o.Name,
 			"add this annotation to those Services: fairlead.dev/pool="+name)

@@ -92,6 +92,7 @@ func (c *collector) appendObjects(objects []*object, n *node, list *object) (_ [
 		o.Kind = strings.TrimSuffix(list.Kind, "List")
 		o.APIVersion = list.APIVersion
 	}
+
 	items := n.peek("items")
 	switch {
 	case !n.exists():
@@ -105,6 +106,7 @@ func (c *collector) appendObjects(objects []*object, n *node, list *object) (_ [
 	case !strings.HasSuffix(o.Kind, "List") || items.kind != goyaml.SequenceNode:
 		return append(objects, o), nil
 	}
+
 	for i, item := range items.children {
 		objects, err = c.appendObjects(objects, item, o)
 		if err != nil {
@@ -121,6 +123,7 @@ func (c *collector) parseEmbeddedYAML(n *node) error {
 	if err != nil {
 		return err
 	}
+
 	content := &goyaml.Node{Kind: goyaml.SequenceNode, Content: documents}
 	if len(documents) == 1 {
 		content = documents[0]
@@ -129,6 +132,7 @@ func (c *collector) parseEmbeddedYAML(n *node) error {
 	if err != nil {
 		return err
 	}
+
 	n.kind = read.kind
 	n.value = read.value
 	n.children = read.children

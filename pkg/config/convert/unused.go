@@ -201,10 +201,12 @@ func (n *node) write(b *strings.Builder) {
 		b.WriteString(n.value)
 		return
 	}
+
 	before, end := "[", "]"
 	if n.kind == goyaml.MappingNode {
 		before, end = "{", "}"
 	}
+
 	for _, part := range n.children {
 		if b.Len() > 4*yamlfile.ValueLength { // stop once the text is too long to show; a character has up to 4 bytes
 			break

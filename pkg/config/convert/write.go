@@ -29,6 +29,7 @@ func (r Result) documents() ([][]byte, error) {
 	if r.Map != nil {
 		objects = append(objects, r.Map)
 	}
+
 	var documents [][]byte
 	for _, o := range objects {
 		document, err := marshalObject(o)
@@ -47,6 +48,7 @@ func marshalObject(o any) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var fields map[string]json.RawMessage
 	if err := json.Unmarshal(text, &fields); err != nil {
 		return nil, err
@@ -55,12 +57,14 @@ func marshalObject(o any) ([]byte, error) {
 	if err := json.Unmarshal(fields["metadata"], &meta); err != nil {
 		return nil, err
 	}
+
 	delete(fields, "status")
 	delete(meta, "creationTimestamp")
 	fields["metadata"], err = json.Marshal(meta)
 	if err != nil {
 		return nil, err
 	}
+
 	text, err = json.Marshal(fields)
 	if err != nil {
 		return nil, err

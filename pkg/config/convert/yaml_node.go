@@ -40,6 +40,7 @@ func newNode(parent *node, name string, from *goyaml.Node) (n *node, err error) 
 	if yamlfile.IsNull(from) {
 		return n, nil
 	}
+
 	n.kind, n.value = from.Kind, from.Value
 	var fields []yamlfile.Field
 	if n.kind == goyaml.MappingNode {
@@ -51,6 +52,7 @@ func newNode(parent *node, name string, from *goyaml.Node) (n *node, err error) 
 			fields = append(fields, yamlfile.Field{Name: index(i), Value: entry})
 		}
 	}
+
 	n.children = make([]*node, len(fields))
 	for i := 0; i < len(fields) && err == nil; i++ {
 		n.children[i], err = newNode(n, fields[i].Name, fields[i].Value)

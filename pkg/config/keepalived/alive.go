@@ -79,6 +79,7 @@ func Alive(name string, data []byte) (lb []byte, notes []string, err error) {
 	if !IsAlive(data) && !instancesField.Match(data) {
 		return nil, nil, fmt.Errorf("%s: %s", name, describeNotAlive(data))
 	}
+
 	a := &alive{Problems: lbyaml.Problems{File: name}}
 	var content struct {
 		Instances []aliveInstance `json:"instances,omitempty"`
@@ -87,12 +88,14 @@ func Alive(name string, data []byte) (lb []byte, notes []string, err error) {
 	if len(content.Instances) == 0 && a.Err() == nil {
 		a.Add("instances", "the list is empty. Add at least one VIP")
 	}
+
 	for i, instance := range content.Instances {
 		a.convertInstance(fmt.Sprintf("instances[%d]", i), instance)
 	}
 	if err := a.Err(); err != nil {
 		return nil, nil, err
 	}
+
 	a.orderHosts(content.Instances)
 	var out bytes.Buffer
 	fmt.Fprintf(&out, lbHeader, strings.Map(yamlfile.Printable, name))
@@ -105,6 +108,7 @@ func Alive(name string, data []byte) (lb []byte, notes []string, err error) {
 	if err := encoder.Encode(a.file); err != nil {
 		return nil, nil, fmt.Errorf("%s: write lb.yaml: %w", name, err)
 	}
+
 	a.CheckConverted(out.Bytes(), alivePathOf)
 	if err := a.Err(); err != nil {
 		return nil, nil, err
@@ -192,6 +196,7 @@ func (a *alive) convertInstance(path string, in aliveInstance) {
 	if in.VIP.Interface != "" {
 		vip.Interfaces = []string{in.VIP.Interface}
 	}
+
 	a.parseAddress(path+".vip.vip", in.VIP.VIP)
 	if len(in.VIP.Peer) == 0 {
 		a.Add(path+".vip.peer", "the list is empty. Add the address of each host that can hold the VIP")
@@ -205,6 +210,7 @@ func (a *alive) convertInstance(path string, in aliveInstance) {
 			break
 		}
 	}
+
 	if in.IPVS != nil {
 		if len(in.IPVS.IPs) == 0 || len(in.IPVS.Ports) == 0 {
 			a.Add(path+".ipvs", "both ipvs.ips and ipvs.ports are required. Add them, or remove the \"ipvs\" section if the servers run on the "+
@@ -213,6 +219,7 @@ func (a *alive) convertInstance(path string, in aliveInstance) {
 		for i, text := range in.IPVS.IPs {
 			a.parseAddress(fmt.Sprintf("%s.ipvs.ips[%d]", path, i), text)
 		}
+
 		// Limit the size of the output, in which every port repeats the list of backends.
 		a.backends += len(in.IPVS.IPs) * len(in.IPVS.Ports)
 		if a.backends > lbyaml.FileLimit.Values {
@@ -224,6 +231,7 @@ func (a *alive) convertInstance(path string, in aliveInstance) {
 				a.convertPort(fmt.Sprintf("%s.ipvs.ports[%d]", path, i), in.IPVS.IPs, port))
 		}
 	}
+
 	a.file.VIPs = append(a.file.VIPs, vip)
 }
 

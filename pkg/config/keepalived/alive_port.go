@@ -29,20 +29,24 @@ func (a *alive) convertPort(path string, ips []string, in alivePort) aliveFronte
 	server := f.parseFragment(path+".raw_check", in.RawCheck)
 	server.keyword = "real_server"
 	server.values = []string{netip.IPv4Unspecified().String()}
+
 	for _, s := range virtual.takeAll(server.keyword) {
 		f.reject(s, "this block is not supported in alive.yaml. List the server in ipvs.ips instead")
 	}
 	delete(virtual.byKeyword, server.keyword)
 	virtual.add(server)
+
 	read := f.readVirtualServer(virtual, netip.AddrPortFrom(netip.IPv4Unspecified(), uint16(in.Port)))
 	f.skipForAllServers(scope{virtual, server})
 	f.reportUnread(virtual)
 	a.addFindings(f.converter)
+
 	hashes := read.Scheduler == "mh" || read.Scheduler == "sh"
 	a.losesConnections = a.losesConnections || !hashes
 	if read.HealthCheck != nil {
 		useAliveDefaults(&read, virtual, server)
 	}
+
 	return aliveFrontend{
 		Port: in.Port, Protocol: unlessDefault(read.Protocol, "TCP"), Scheduler: read.Scheduler, AffinitySeconds: read.AffinitySeconds,
 		Forwarding: unlessDefault(read.Forwarding, string(v1alpha1.ForwardMasquerade)), HealthCheck: read.HealthCheck,

@@ -50,12 +50,14 @@ func (f *config) readScript(s *statement) action {
 		f.skip(s, "this vrrp_script block is not converted, because it has no \"script\" line. keepalived also ignores it")
 		return action{}
 	}
+
 	timeout := f.number(s.take("timeout"), bounds{0, 3600, 0})
 	if s.has("timeout") {
 		// An explicit timeout of 0 means 1 s in keepalived. In lb.yaml, 0 would make the timeout as long as the check's
 		// interval, so write 1 instead.
 		timeout = max(timeout, 1)
 	}
+
 	return action{
 		Command:         f.readCommand(script),
 		User:            f.userOrDefault(script, takeUser(s.take("user"), 0)),
@@ -77,6 +79,7 @@ func (f *config) readProcess(s *statement) action {
 	if process.takeValue(0) == "keepalived" {
 		f.problems.add(process, watchesKeepalived)
 	}
+
 	pattern := regexp.QuoteMeta(strings.Join(process.takeValues(), " "))
 	command := []string{"pgrep", "-x", pattern}
 	fullCommand := s.take("full_command")
@@ -85,11 +88,13 @@ func (f *config) readProcess(s *statement) action {
 	} else if fullCommand != nil {
 		command = []string{"pgrep", "-f", "^" + pattern + "( |$)"}
 	}
+
 	quorum := s.take("quorum")
 	if f.number(quorum, bounds{1, 65535, 1}) > 1 {
 		f.problems.add(quorum, "a minimum number of processes (quorum) is not supported, so the converted check passes as long as one process "+
 			"runs. Replace the check with a command that counts the processes")
 	}
+
 	f.advice.add(process, "the converted check runs pgrep once per second. Make sure that pgrep is installed on all hosts")
 	return action{Command: command, Weight: f.number(s.take("weight"), weightBounds), from: process}
 }
@@ -172,6 +177,7 @@ func (f *config) readNotify(block *statement, arguments ...string) (actions []ac
 				f.skip(s, onlyTheFirst)
 				continue
 			}
+
 			notify := action{Command: f.readCommand(s), User: f.userOrDefault(s, takeUser(s, 1)), Background: true, from: s}
 			if notify.Command == nil {
 				continue
@@ -180,6 +186,7 @@ func (f *config) readNotify(block *statement, arguments ...string) (actions []ac
 				f.advice.add(s, "%q is treated as a user name, as in keepalived. "+
 					"If you meant an argument, put the whole command in quotes", yamlfile.Shorten(user))
 			}
+
 			if state, single := strings.CutPrefix(keyword, "notify_"); single {
 				notify.States = []string{strings.ToUpper(state)}
 			} else {
@@ -213,11 +220,13 @@ func (f *config) readCommand(s *statement) []string {
 		f.advice.add(s, "backslashes in the command were unescaped twice, as in keepalived 2.2. "+
 			"Newer versions unescape them once, so verify the converted command")
 	}
+
 	// keepalived runs a command such as "</dev/tcp/127.0.0.1/80" in a shell. Use bash, because only bash supports
 	// /dev/tcp.
 	if strings.HasPrefix(text, "<") {
 		return []string{"/bin/bash", "-c", text}
 	}
+
 	words, err := splitWords(text, `"'`)
 	if err != nil {
 		f.reject(s, "%v", err)
@@ -227,6 +236,7 @@ func (f *config) readCommand(s *statement) []string {
 		f.reject(s, "the command is empty. Specify a program")
 		return nil
 	}
+
 	if i := slices.IndexFunc(words, operatorPattern.MatchString); i >= 0 {
 		f.advice.add(s, `%q is passed as a plain argument, as in keepalived 2. To use a shell, set command to [/bin/sh, -c, "…"]`,
 			yamlfile.Shorten(words[i]))
@@ -237,6 +247,7 @@ func (f *config) readCommand(s *statement) []string {
 		f.problems.add(s, "this script stops keepalived to trigger a failover, which has no effect on fairlead-lb. "+
 			"Make the script exit with status 1 instead, and use it as a host check without a weight")
 	}
+
 	for i, word := range words {
 		words[i] = unescape(word)
 	}

@@ -57,6 +57,7 @@ func (f *config) readChecker(blocks scope, kind checker) *healthCheck {
 		Fall:            1 + f.number(blocks.take("retry"), bounds{0, 99, 1}),
 		WhenAllFail:     string(v1alpha1.FailClosed),
 	}
+
 	if blocks.take("inhibit_on_failure").takeSwitch() {
 		// With inhibit_on_failure, keepalived never removes a failed server. lb.yaml cannot express "never", so use the
 		// longest delay that it allows, which is one day.
@@ -76,6 +77,7 @@ func (f *config) readURL(blocks scope, check *healthCheck) {
 		f.problems.add(s, "the HTTP check has no \"url\" block. Add one, such as \"url { path / }\"")
 		return
 	}
+
 	for _, url := range urls[1:] {
 		f.reject(url, "only one \"url\" block per health check is supported. Remove the others")
 	}
@@ -84,6 +86,7 @@ func (f *config) readURL(blocks scope, check *healthCheck) {
 	if check.Path == "" {
 		f.problems.add(url, "the url block has no path. Add one, such as \"path /\"")
 	}
+
 	check.Host = slices.Concat(blocks, scope{url}).take("virtualhost").takeValue(0)
 	for _, codes := range url.takeAll("status_code") {
 		check.ExpectedCodes = append(check.ExpectedCodes, codes.takeValues()...)
@@ -91,6 +94,7 @@ func (f *config) readURL(blocks scope, check *healthCheck) {
 	if check.ExpectedCodes == nil {
 		check.ExpectedCodes = []string{"200-299"}
 	}
+
 	f.output.spend(check.Path, check.Host)
 	f.output.spend(check.ExpectedCodes...)
 }
@@ -113,10 +117,12 @@ func (f *config) readQuorum(virtual *statement, out *frontend, weights []int) {
 			"keepalived's quorum is a sum of weights, but fairlead-lb's is a number of backends. "+
 			"In lb.yaml, set healthCheck.quorum to the minimum number of healthy backends")
 	}
+
 	sorry := virtual.take("sorry_server")
 	if sorry == nil {
 		return
 	}
+
 	server, ok := parseEndpoint(sorry.takeValue(0), sorry.takeValue(1))
 	// Reject a sorry_server (the fallback server) with a loopback address only in a keepalived.conf. It must be
 	// accepted in an alive.yaml, because existing files may have one.
@@ -125,6 +131,7 @@ func (f *config) readQuorum(virtual *statement, out *frontend, weights []int) {
 		f.reject(sorry, "the address is invalid or loopback. Use an address that all hosts can reach, such as 192.0.2.80 8080")
 		return
 	}
+
 	server = netip.AddrPortFrom(server.Addr(), cmp.Or(server.Port(), uint16(out.Port)))
 	out.HealthCheck.LastResort = []string{server.String()}
 }

@@ -73,6 +73,7 @@ func (c *converter) findHosts(configs []*config, given []netip.Addr) (hosts []st
 	for _, addr := range given {
 		hosts = appendNew(hosts, addr.String())
 	}
+
 	named := make([][]string, len(configs))
 	for i, f := range configs {
 		named[i] = f.chooseLink(hosts)
@@ -87,6 +88,7 @@ func (c *converter) findHosts(configs []*config, given []netip.Addr) (hosts []st
 		return nil, fmt.Errorf("the files refer to host %s, which is not in --hosts. "+
 			"Set --hosts to the unicast addresses of all hosts", hosts[len(given)])
 	}
+
 	fileOf := map[string]string{}
 	for i, f := range configs {
 		// Work out which host this file belongs to. A file lists the other hosts as its peers, so if exactly one host
@@ -101,11 +103,13 @@ func (c *converter) findHosts(configs []*config, given []netip.Addr) (hosts []st
 		default:
 			return nil, fmt.Errorf("%s does not contain the address of its own host. %s", f.root.file, addHosts)
 		}
+
 		if other := fileOf[f.host]; other != "" {
 			return nil, fmt.Errorf("%s and %s both belong to host %s. Specify only one file for each host", other, f.root.file, f.host)
 		}
 		fileOf[f.host] = f.root.file
 	}
+
 	if len(hosts) < 2 && len(given) == 0 {
 		return nil, fmt.Errorf("the files mention only one host. %s", addHosts)
 	}
@@ -123,6 +127,7 @@ func (f *config) chooseLink(known []string) (hosts []string) {
 	if len(links) == 0 {
 		return nil
 	}
+
 	isKnown := func(host string) bool { return slices.Contains(known, host) }
 	preferred := slices.IndexFunc(links, func(l *link) bool { return isKnown(l.source) || slices.ContainsFunc(l.peers, isKnown) })
 	chosen := links[max(0, preferred)]
@@ -130,6 +135,7 @@ func (f *config) chooseLink(known []string) (hosts []string) {
 	if f.host != "" {
 		hosts = append(hosts, f.host)
 	}
+
 	for _, l := range links {
 		if l.sharesNetwork(chosen) {
 			hosts = append(hosts, l.peers...)

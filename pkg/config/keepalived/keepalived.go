@@ -83,15 +83,18 @@ func Convert(in Input) (*Result, error) {
 		}
 		configs = append(configs, c.readConfig(root))
 	}
+
 	hosts, err := c.findHosts(configs, in.Hosts)
 	if err != nil {
 		return nil, errors.Join(c.problems.asError(), err)
 	}
+
 	out := &lbFile{Hosts: hosts, VIPs: c.mergeGroups(configs, hosts)}
 	c.addFrontends(out, configs)
 	if err := c.output.err(); err != nil {
 		return nil, fmt.Errorf("the result is too large: %w", err)
 	}
+
 	for _, config := range configs {
 		c.reportUnread(config.root)
 	}

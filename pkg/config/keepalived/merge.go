@@ -27,6 +27,7 @@ func (c *converter) mergeGroups(configs []*config, hosts []string) (vips []*lbVI
 				n = len(sets)
 				sets = append(sets, nil)
 			}
+
 			if slices.ContainsFunc(sets[n], func(m member) bool { return m.host == f.host }) {
 				c.problems.add(g.from, "this instance shares addresses with another instance. "+
 					"Put each address in only one instance, and group the addresses the same way in all files")
@@ -38,6 +39,7 @@ func (c *converter) mergeGroups(configs []*config, hosts []string) (vips []*lbVI
 			}
 		}
 	}
+
 	for _, members := range sets {
 		if c.output.err() != nil {
 			break
@@ -164,6 +166,7 @@ func (c *converter) assumeMembers(known []member, withoutFile []string) (assumed
 	if slices.ContainsFunc(known, func(m member) bool { return m.master }) {
 		model.priority = max(slices.MinFunc(known, byPriority).priority-1, 1)
 	}
+
 	var hosts []string
 	for _, host := range withoutFile {
 		reaches := func(m member) bool { return len(m.link.peers) == 0 || slices.Contains(m.link.peers, host) }
@@ -172,6 +175,7 @@ func (c *converter) assumeMembers(known []member, withoutFile []string) (assumed
 			hosts = append(hosts, host)
 		}
 	}
+
 	if len(hosts) > 0 {
 		c.advice.add(model.from, "no file was given for %s, so the conversion assumes that it has the same settings, with priority %d. "+
 			"To use the real settings, pass the files of all hosts", strings.Join(hosts, ", "), model.priority)
@@ -190,15 +194,18 @@ func (c *converter) setElection(vip *lbVIP, members []member) {
 	if first.preempt {
 		vip.PreemptDelaySeconds = min(first.preemptDelay+first.masterDown, maxPreemptDelay)
 	}
+
 	vip.Priorities = map[string]int{}
 	vip.HostChecks = c.mergeActions(members, func(m member) []action { return m.checks })
 	vip.Notify = c.mergeActions(members, func(m member) []action { return m.notify })
 	vip.RequireHostChecks = slices.ContainsFunc(vip.HostChecks, func(check action) bool { return check.Weight == 0 })
+
 	weighted := slices.ContainsFunc(vip.HostChecks, func(check action) bool { return check.Weight != 0 })
 	for _, m := range members {
 		vip.Hosts = append(vip.Hosts, m.host)
 		vip.Priorities[m.host] = m.priority
 		c.output.spend(m.host, m.host)
+
 		differs := m.preempt != first.preempt || m.preemptDelay != first.preemptDelay
 		canOutrank := weighted && m.bestPriority() >= first.worstPriority()
 		switch {
@@ -219,6 +226,7 @@ func (c *converter) setElection(vip *lbVIP, members []member) {
 			c.differs("preemption that differs between hosts")
 		}
 	}
+
 	c.noteDifferences(vip)
 	if weighted && !weightsCanMove(members) {
 		c.advice.add(first.from, "a failing check with a weight will not move the VIP, because nopreempt is set or the priorities are "+
@@ -267,6 +275,7 @@ func (c *converter) mergeActions(members []member, actionsOf func(member) []acti
 			if c.output.err() != nil {
 				return nil
 			}
+
 			key := a.key()
 			if isNotification := a.Background; isNotification {
 				repeats[key]++
@@ -281,6 +290,7 @@ func (c *converter) mergeActions(members []member, actionsOf func(member) []acti
 			merged[i].Hosts = appendNew(merged[i].Hosts, m.host)
 		}
 	}
+
 	for i := range merged {
 		if len(merged[i].Hosts) == len(members) {
 			merged[i].Hosts = nil

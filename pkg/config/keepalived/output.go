@@ -111,6 +111,7 @@ func (c *converter) result(file *lbFile) (*Result, error) {
 	if len(file.VIPs) == 0 {
 		return result, nil
 	}
+
 	var text bytes.Buffer
 	encoder := goyaml.NewEncoder(&text)
 	encoder.SetIndent(2)
@@ -118,6 +119,7 @@ func (c *converter) result(file *lbFile) (*Result, error) {
 	if err := encoder.Encode(file); err != nil {
 		return nil, fmt.Errorf("write lb.yaml: %w", err)
 	}
+
 	check := &lbyaml.Problems{File: "lb.yaml"}
 	check.CheckConverted(text.Bytes(), file.origins().describe)
 	if err := check.Err(); err != nil {
@@ -125,6 +127,7 @@ func (c *converter) result(file *lbFile) (*Result, error) {
 			result.Problems = append(result.Problems, strings.Map(yamlfile.Printable, line))
 		}
 	}
+
 	for _, problem := range result.Problems {
 		result.YAML = fmt.Appendf(result.YAML, "# NOT CONVERTED: %s\n", problem)
 	}

@@ -70,6 +70,7 @@ func (p *parser) readText(path string, text []byte) error {
 	if err := p.input.err(); err != nil {
 		return fmt.Errorf("%s: the input is too large: %w", path, err)
 	}
+
 	p.files = append(p.files, path)
 	at := place{file: path}
 	for line := range strings.Lines(string(yamlfile.ToUTF8(text))) {
@@ -82,6 +83,7 @@ func (p *parser) readText(path string, text []byte) error {
 			return &lineError{at, err}
 		}
 	}
+
 	p.files = p.files[:len(p.files)-1]
 	return nil
 }
@@ -104,6 +106,7 @@ func (p *parser) readLine(at place, line string, depth int) error {
 		p.define(p.continued, p.parameters[p.continued]+"\n"+line)
 		return nil
 	}
+
 	line, err := p.applyCondition(line)
 	if err != nil {
 		return err
@@ -115,6 +118,7 @@ func (p *parser) readLine(at place, line string, depth int) error {
 	if replaced := p.substitute(line); replaced != line {
 		return p.readSubstituted(at, replaced, depth+1)
 	}
+
 	if strings.HasPrefix(line, "~") {
 		return errors.New("~SEQ and ~LST are not supported. Replace them with the lines that they expand to")
 	}
@@ -125,6 +129,7 @@ func (p *parser) readLine(at place, line string, depth int) error {
 	if match := includePattern.FindStringSubmatch(line); match != nil {
 		return p.include(&statement{place: at, keyword: "include"}, strings.Trim(match[1], `"`))
 	}
+
 	return p.readPieces(at, passwordPattern.ReplaceAllString(line, "${1} hidden${2}"))
 }
 
@@ -175,6 +180,7 @@ func (p *parser) readPiece(at place, piece string) error {
 		if takesValue := valueCounts[p.last.keyword][0] > 0; takesValue && p.last.keyword != "real_server" {
 			p.reject(p.last, "this keyword takes a value, not a block. Remove the braces")
 		}
+
 		p.last.hasBraces = true
 		p.open = append(p.open, p.last)
 		p.last = nil
@@ -206,14 +212,17 @@ func (p *parser) readStatement(at place, text string) error {
 	if err != nil {
 		return err
 	}
+
 	p.input.values += len(words)
 	if err := p.input.err(); err != nil {
 		return fmt.Errorf("the input is too large: %w", err)
 	}
+
 	if p.fragments {
 		p.addSettings(at, words)
 		return nil
 	}
+
 	block := p.open[len(p.open)-1]
 	p.last = &statement{place: at, order: p.input.values, keyword: words[0], values: words[1:]}
 	if blocks, isLimited := onlyIn[p.last.keyword]; isLimited {

@@ -12,6 +12,7 @@ func (f *config) readPreemption(instance *statement, g *group) {
 	strict := f.isStrict(instance)
 	startsAsMaster := g.master && !strict && !f.usesAH(instance, g)
 	alwaysPreempts := startsAsMaster || g.priority == ownerPriority
+
 	if s := instance.take("preempt"); s != nil && s.keyword == "nopreempt" {
 		g.preempt = alwaysPreempts
 		if alwaysPreempts {
@@ -19,6 +20,7 @@ func (f *config) readPreemption(instance *statement, g *group) {
 			f.noteHarmless("nopreempt with state MASTER")
 		}
 	}
+
 	switch {
 	case g.preemptDelay == 0:
 	case alwaysPreempts:

@@ -16,10 +16,12 @@ func (f *config) readSyncGroup(s *statement, free map[string]*group) {
 		f.skip(s, "omitted because the group has no instance")
 		return
 	}
+
 	membersHaveWeights := cmp.Or(s.take("sync_group_tracking_weight"), s.take("global_tracking")) != nil
 	if membersHaveWeights {
 		f.refuseUnequalWeights(members)
 	}
+
 	first := members[0]
 	for _, other := range members[1:] {
 		sameElection := other.priority == first.priority && other.preempt == first.preempt && other.preemptDelay == first.preemptDelay
@@ -32,10 +34,12 @@ func (f *config) readSyncGroup(s *statement, free map[string]*group) {
 		first.notify = append(first.notify, other.notify...)
 		other.addresses = nil
 	}
+
 	if !membersHaveWeights {
 		f.clearInterfaceWeights(first.checks)
 		first.checks = f.withoutWeighted(f.refuseWeightedProcesses(first.checks), "in an instance of a sync group")
 	}
+
 	hasOwner := slices.ContainsFunc(members, func(g *group) bool { return g.priority == ownerPriority })
 	for _, check := range f.readTracked(s) {
 		if hasOwner && check.Weight != 0 {
@@ -56,6 +60,7 @@ func (f *config) takeMembers(s *statement, free map[string]*group) (members []*g
 				"because keepalived ignores the others")
 			continue
 		}
+
 		for _, entry := range list.block {
 			entry.read = true
 			for _, name := range entry.takeWords() {

@@ -27,6 +27,7 @@ func (c *converter) addFrontends(out *lbFile, configs []*config) {
 	for _, vip := range out.VIPs {
 		vips[vip.source.Addr()] = vip
 	}
+
 	known := map[service]frontend{}
 	files := map[service]int{}
 	for _, f := range configs {
@@ -47,6 +48,7 @@ func (c *converter) addFrontends(out *lbFile, configs []*config) {
 			}
 		}
 	}
+
 	for _, vip := range out.VIPs {
 		for _, f := range vip.Frontends {
 			if files[service{f.vip, f.Protocol, f.Port}] < vip.files {
@@ -77,6 +79,7 @@ func (f *config) readVirtualServers(vips map[netip.Addr]*lbVIP) (frontends []fro
 		name := s.takeValue(0)
 		groups[name] = append(groups[name], s.block...)
 	}
+
 	for _, s := range f.root.takeAll("virtual_server") {
 		if !s.has("real_server") {
 			f.skip(s, "this virtual_server is not converted, because it has no real_server. keepalived also ignores it")
@@ -97,6 +100,7 @@ func (f *config) readVirtualServers(vips map[netip.Addr]*lbVIP) (frontends []fro
 			}
 		}
 	}
+
 	for _, s := range f.root.byKeyword["virtual_server_group"] {
 		if len(s.block) > 0 && !s.block[0].read {
 			f.skip(s, "omitted because no virtual server uses it")
@@ -117,10 +121,12 @@ func (f *config) readTargets(s *statement, groups map[string][]*statement) (targ
 		}
 		targets = append(targets, target)
 	}
+
 	if s.takeValue(0) != "group" {
 		add(s, s.takeValue(0), s.takeValue(1))
 		return targets
 	}
+
 	for _, entry := range groups[s.takeValue(1)] {
 		if f.output.err() != nil {
 			return nil
@@ -153,12 +159,14 @@ func (f *config) readVirtualServer(s *statement, target netip.AddrPort) frontend
 		from:      s,
 	}
 	f.output.spend(out.Protocol, out.Scheduler)
+
 	if persistence := s.take("persistence_timeout"); persistence != nil {
 		out.AffinitySeconds = 360
 		if len(persistence.values) > 0 {
 			out.AffinitySeconds = f.number(persistence, bounds{0, 86400, 0})
 		}
 	}
+
 	weights := f.readRealServers(s, &out)
 	if len(weights) == 0 {
 		f.reject(s, "this virtual_server has no real_server that can be converted. Add one, or remove the virtual_server")
@@ -203,24 +211,28 @@ func (f *config) keepMeaning(s *statement, out *frontend) {
 		out.Protocol = "UDP"
 		f.advice.add(s, "no protocol is set, so UDP is used, as in keepalived. If you meant TCP, add \"protocol TCP\"")
 	}
+
 	if out.HealthCheck != nil {
 		f.differs("a checked real server")
 	}
 	if slices.Contains([]string{"sh", "dh", "mh"}, out.Scheduler) {
 		f.differs("the scheduler " + out.Scheduler)
 	}
+
 	hashesPort := s.has("mh-port")
 	if out.Scheduler == "mh" && !hashesPort {
 		// Without mh-port, keepalived's mh scheduler hashes only the client's address and not its port. In lb.yaml, mh
 		// does the same if session affinity is on, so set an affinity of at least one second.
 		out.AffinitySeconds = max(out.AffinitySeconds, 1)
 	}
+
 	if ops := s.take("ops"); ops != nil && out.Protocol == "UDP" {
 		f.reject(ops, "one-packet scheduling is not supported, so all packets from one client port go to the same backend. "+
 			"Remove the line if that is acceptable")
 	} else if ops != nil {
 		f.skip(ops, "one-packet scheduling (ops) is not converted, because keepalived only applies it to UDP")
 	}
+
 	if out.Forwarding == string(v1alpha1.ForwardMasquerade) {
 		f.problems.add(s, "NAT is converted to Masquerade (SNAT), so the backends no longer see the client's IP address. "+
 			"If they need it, either set \"forwarding\" to Direct and add the VIP to lo on the backends, or set \"proxyProtocol\". "+
@@ -256,6 +268,7 @@ func (f *config) readRealServers(virtual *statement, out *frontend) (weights []i
 			continue
 		}
 		seen[server] = true
+
 		settings := f.readServerSettings(scope{virtual, s}, server, out.Port)
 		if len(weights) == 0 {
 			first = settings
@@ -264,6 +277,7 @@ func (f *config) readRealServers(virtual *statement, out *frontend) (weights []i
 			f.problems.add(s, "the port, forwarding method, connection limit or health check differs from the first real_server, "+
 				"but in lb.yaml all backends of a port share these settings. Use the same settings for every real_server")
 		}
+
 		weight := f.number(scope{virtual, s}.take("weight"), bounds{0, math.MaxUint16, 1})
 		weights = append(weights, weight)
 		out.Backends.Addresses = append(out.Backends.Addresses, server.Addr().String())
@@ -271,6 +285,7 @@ func (f *config) readRealServers(virtual *statement, out *frontend) (weights []i
 			out.Backends.Weights[server.Addr().String()] = weight
 		}
 	}
+
 	slices.Sort(out.Backends.Addresses)
 	out.Forwarding = string(first.forwarding)
 	out.HealthCheck = first.check

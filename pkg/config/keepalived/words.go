@@ -41,6 +41,7 @@ func splitWords(text, quotes string) (words []string, err error) {
 	var word strings.Builder
 	var quote rune
 	var escaped, begun bool
+
 	for _, char := range text {
 		switch {
 		case escaped || char == '\\':
@@ -62,6 +63,7 @@ func splitWords(text, quotes string) (words []string, err error) {
 		}
 		begun = true
 	}
+
 	if quote != 0 {
 		return nil, errOpenQuote
 	}
@@ -85,6 +87,7 @@ func unescape(word string) string {
 			base = 16
 		}
 		code, err := strconv.ParseUint(digits, base, 8)
+
 		switch {
 		case err == nil:
 			return string([]byte{byte(code)})

@@ -34,6 +34,7 @@ func (p *Problems) parseBGPPeers(entries []filePeer, hosts int) ([]*v1alpha1.BGP
 	// named maps each router's address to the place in the file that lists it first, in order to detect duplicates. The
 	// zero Addr stands for an entry that peers with the hosts' default gateways.
 	named := map[netip.Addr]string{}
+
 	for i, entry := range entries {
 		path := indexPath("bgp", i)
 		for j, text := range entry.Addresses {
@@ -45,9 +46,11 @@ func (p *Problems) parseBGPPeers(entries []filePeer, hosts int) ([]*v1alpha1.BGP
 		if len(entry.Addresses) == 0 {
 			p.checkRouterOnce(named, path, netip.Addr{}, "the default gateways are")
 		}
+
 		p.checkASN(path+".localASN", &entry.LocalASN)
 		p.checkASN(path+".asn", entry.ASN)
 		p.checkSource(path, entry, hosts)
+
 		name := cmp.Or(entry.Name, path)
 		if _, taken := passwords[name]; taken {
 			p.Add(path+".name", "the name %s is already used by another entry in the \"bgp\" list. Choose a different name", excerpt(name))
@@ -78,6 +81,7 @@ func (p *Problems) checkSource(path string, entry filePeer, hosts int) {
 	if entry.SourceAddress == "" {
 		return
 	}
+
 	path += ".sourceAddress"
 	source := p.parseAddress(path, entry.SourceAddress)
 	switch {
@@ -129,11 +133,13 @@ func (f *HostFile) checkRoutes(p *Problems, vip fileVIP, object *v1alpha1.VIP) {
 				"Choose an unused address for the VIP", vip.addr, peer.Name)
 		}
 	}
+
 	if !object.Spec.OnLAN() && len(vip.Hosts) > 0 {
 		p.Add(vip.path+".hosts", "the field \"hosts\" cannot be set for a BGP VIP, because every host announces such a VIP. Remove the field")
 	}
 	f.checkPeersOf(p, vip)
 	f.checkAggregate(p, vip)
+
 	for i, community := range vip.Communities {
 		numbers := strings.Split(string(community), ":")
 		bits := 16
@@ -168,6 +174,7 @@ func (f *HostFile) checkAggregate(p *Problems, vip fileVIP) {
 	if !route.IsValid() || route.IsSingleIP() {
 		return
 	}
+
 	var inUse []netip.Addr
 	for _, host := range f.Hosts {
 		inUse = append(inUse, host.Addresses...)
@@ -178,6 +185,7 @@ func (f *HostFile) checkAggregate(p *Problems, vip fileVIP) {
 			inUse = append(inUse, router)
 		}
 	}
+
 	if i := slices.IndexFunc(inUse, route.Contains); i >= 0 {
 		p.Add(vip.path+".aggregate", "the aggregate route %s includes %s, which belongs to a host or router. "+
 			"Use a longer prefix, or a VIP in a different subnet", route, inUse[i])

@@ -24,12 +24,14 @@ func (p *Problems) parseControlPlane(entries []string) (vips []fileVIP) {
 			entry = withPort.Addr().String()
 			port = int32(withPort.Port())
 		}
+
 		if host, isPort := strings.CutSuffix(entry, fmt.Sprintf(":%d", controlPlanePort)); isPort {
 			if _, err := netip.ParseAddr(host); err == nil { // an IPv6 address without brackets, such as 2001:db8::10:6443
 				p.Add(path, "%s is ambiguous. Use [%s]:%d if the last part is the port, or [%s]:%[3]d if it belongs to the address",
 					entry, host, controlPlanePort, entry)
 			}
 		}
+
 		addr := p.parseAddress(path, entry)
 		n, known := index[addr]
 		if !known {

@@ -112,11 +112,13 @@ func (f *HostFile) addFailovers(p *Problems, vips []fileVIP) {
 	for i := range vips {
 		byAddr[vips[i].addr] = &vips[i]
 	}
+
 	for _, vip := range vips {
 		fields := vip.usedFields()
 		if vip.MovesWith != "" {
 			fields = append(fields, "movesWith")
 		}
+
 		switch {
 		case len(fields) == 0 || !vip.addr.IsValid():
 		case slices.Contains(vip.Announce, v1alpha1.AnnounceBGP):
@@ -137,6 +139,7 @@ func (f *HostFile) addFollower(p *Problems, vip fileVIP, byAddr map[netip.Addr]*
 	if !addr.IsValid() {
 		return
 	}
+
 	fields := vip.usedFields()
 	if len(vip.Hosts) > 0 {
 		fields = append(fields, "hosts")
@@ -145,6 +148,7 @@ func (f *HostFile) addFollower(p *Problems, vip fileVIP, byAddr map[netip.Addr]*
 		p.Add(vip.path+"."+field, "this field cannot be set on %s, because that VIP follows another VIP (movesWith). "+
 			"Set the field on VIP %s instead", vip.addr, addr)
 	}
+
 	switch leader := byAddr[addr]; {
 	case leader == nil || addr == vip.addr:
 		p.Add(path, "%s is not another VIP in this file. Set movesWith to the address of the VIP that this one should follow", addr)
@@ -165,6 +169,7 @@ func (f *HostFile) parseFailover(p *Problems, vip fileVIP) Failover {
 		Priorities: f.parsePriorities(p, vip), Preempt: vip.Preempt, PreemptDelay: seconds(vip.PreemptDelaySeconds),
 		RequireChecks: vip.RequireHostChecks,
 	}
+
 	if vip.RequireHostChecks && !slices.ContainsFunc(vip.HostChecks, func(c fileHostCheck) bool { return c.Weight == 0 }) {
 		p.addNote(vip.path+".requireHostChecks", "this field has no effect, because it only applies to unweighted host checks, "+
 			"and %s has none. Add an entry without a weight to \"hostChecks\"", vip.addr)
@@ -173,6 +178,7 @@ func (f *HostFile) parseFailover(p *Problems, vip fileVIP) Failover {
 		p.addNote(vip.path+".preemptDelaySeconds", "this field has no effect unless \"preempt\" is true. "+
 			"Set \"preempt\" to true, or remove this field")
 	}
+
 	for i, entry := range vip.HostChecks {
 		path := indexPath(vip.path+".hostChecks", i)
 		out.Checks = append(out.Checks, f.parseHostCheck(p, path, entry))
@@ -181,6 +187,7 @@ func (f *HostFile) parseFailover(p *Problems, vip fileVIP) Failover {
 				"enabled. Remove the check's weight, or set \"preempt\" to true", vip.addr)
 		}
 	}
+
 	for i, entry := range vip.Notify {
 		out.Notify = append(out.Notify, f.parseNotification(p, indexPath(vip.path+".notify", i), entry))
 	}

@@ -17,6 +17,7 @@ func (p *Problems) noteVIPs(vips []fileVIP, hasRouters bool) {
 		p.addNote(vip.path+".frontends", "the field is not set, so clients can reach every port of the host through %s. "+
 			"To restrict this, list the allowed ports in this field", which)
 	}
+
 	for _, field := range []struct {
 		name  string
 		isSet func(fileVIP) bool
@@ -31,6 +32,7 @@ func (p *Problems) noteVIPs(vips []fileVIP, hasRouters bool) {
 				"Set the VIP's \"announce\" field to [BGP], or remove the field", which)
 		}
 	}
+
 	if vip, which := firstMatchingVIP(vips, func(v fileVIP) bool { return v.Withdraw && len(v.Frontends) == 0 }); vip != nil {
 		p.addNote(vip.path+".withdrawWithoutBackends", "this field has no effect on %s, because there are no backends. "+
 			"Add an entry to \"frontends\" with the fields \"backends\" and \"healthCheck\"", which)

@@ -130,8 +130,10 @@ func (p *Problems) read(data []byte, schema *schema, value any) {
 		p.broken = p.paths
 		return
 	}
+
 	fields := schema.check(p, "", root)
 	p.broken = p.paths
+
 	text, err := json.Marshal(fields)
 	if err == nil {
 		err = json.Unmarshal(text, value)

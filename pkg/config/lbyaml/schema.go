@@ -65,6 +65,7 @@ func schemaOf(t reflect.Type) *schema {
 	if t == reflect.TypeFor[Text]() {
 		return &schema{Type: "lines"}
 	}
+
 	switch t.Kind() {
 	case reflect.Pointer:
 		return schemaOf(t.Elem())
@@ -127,6 +128,7 @@ func (s *schema) check(p *Problems, path string, node *goyaml.Node) any {
 		p.lines[path] = node.Line
 	}
 	node = yamlfile.Resolve(node)
+
 	switch {
 	case s.Type == "":
 		return true // the schema allows any value here, and the value is never used
@@ -145,6 +147,7 @@ func (s *schema) check(p *Problems, path string, node *goyaml.Node) any {
 			return value
 		}
 	}
+
 	forms := map[string]string{
 		"object": "a mapping of keys and values", "array": "a list, such as [a, b]",
 		"boolean": "true or false", "string": "a string", "lines": "a string",
@@ -170,6 +173,7 @@ func (s *schema) checkObject(p *Problems, path string, object *goyaml.Node) any 
 		if property != nil && property.Type == "" {
 			s.checkIndentation(p, fieldPath, f.Value)
 		}
+
 		switch {
 		case property != nil && yamlfile.IsNull(f.Value) && property.expectsFields:
 			out[f.Name] = property.checkObject(p, fieldPath, &goyaml.Node{})
@@ -193,6 +197,7 @@ func (s *schema) checkObject(p *Problems, path string, object *goyaml.Node) any 
 				viprequest.Suggest(f.Name, slices.Sorted(maps.Keys(s.Properties))))
 		}
 	}
+
 	for name, property := range s.Properties {
 		if out[name] == nil && property.Default != nil {
 			out[name] = property.Default
@@ -237,6 +242,7 @@ func (s *schema) checkList(p *Problems, path string, list *goyaml.Node) any {
 	if len(entries) == 0 && s.whenEmpty != "" {
 		s.checkEmpty(p, path)
 	}
+
 	out, seen := make([]any, len(entries)), map[any]bool{}
 	for i, entry := range entries {
 		out[i] = s.Items.check(p, indexPath(path, i), entry)
@@ -257,10 +263,12 @@ func (s *schema) checkText(p *Problems, path string, node *goyaml.Node) any {
 	name, _, _ := strings.Cut(path[strings.LastIndex(path, ".")+1:], "[")
 	length := utf8.RuneCountInString(text)
 	const quoted = goyaml.SingleQuotedStyle | goyaml.DoubleQuotedStyle
+
 	i := slices.IndexFunc(s.Enum, func(word string) bool { return strings.EqualFold(word, text) })
 	if i >= 0 {
 		return s.Enum[i]
 	}
+
 	switch {
 	case node.Style&quoted == 0 && yamlfile.Lookalike(text) != "", strings.Contains(text, yamlfile.NotUTF8):
 		p.Add(path, "%s contains %s", excerptAt(path, text), yamlfile.Lookalike(text))

@@ -21,6 +21,7 @@ func (f *HostFile) WithSourceRangesOf(rejected []byte) *HostFile {
 	requested := requestedSourceRanges(rejected)
 	out, changed := *f, false
 	out.VIPs = nil
+
 	for _, vip := range f.VIPs {
 		vip = vip.DeepCopy()
 		out.VIPs = append(out.VIPs, vip)
@@ -30,6 +31,7 @@ func (f *HostFile) WithSourceRangesOf(rejected []byte) *HostFile {
 			if len(entries) == 0 {
 				continue
 			}
+
 			ranges := slices.DeleteFunc(entries, func(text string) bool { return !isSourceRangeFor(addr, text) })
 			if len(ranges) == 0 {
 				ranges = viprequest.Closed(v1alpha1.Frontend{}, viprequest.FamilyOf(addr)).SourceRanges
@@ -38,6 +40,7 @@ func (f *HostFile) WithSourceRangesOf(rejected []byte) *HostFile {
 			vip.Spec.Frontends[i].SourceRanges = ranges
 		}
 	}
+
 	if !changed {
 		return nil
 	}
@@ -62,6 +65,7 @@ func requestedSourceRanges(data []byte) map[frontendKey][]string {
 	if root == nil {
 		return nil
 	}
+
 	ranges := map[frontendKey][]string{}
 	for _, vip := range entriesOf(uniqueFieldsOf(root)["vips"]) {
 		fields := uniqueFieldsOf(vip)

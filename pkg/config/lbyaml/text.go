@@ -41,6 +41,7 @@ func (p *Problems) parse(data []byte) *goyaml.Node {
 	default:
 		p.AddAt(mistake.Line, "", "%s", mistake.Cause)
 	}
+
 	if len(documents) == 0 {
 		return nil
 	}
@@ -56,6 +57,7 @@ func (p *Problems) parse(data []byte) *goyaml.Node {
 func (p *Problems) mergeDocuments(documents []*goyaml.Node) *goyaml.Node {
 	root := &goyaml.Node{Kind: goyaml.MappingNode}
 	lists := map[string]*goyaml.Node{}
+
 	for _, document := range documents {
 		if document.Kind != goyaml.MappingNode {
 			p.AddAt(document.Line, "", "the YAML document that starts here is not a mapping of keys and values. "+
@@ -68,6 +70,7 @@ func (p *Problems) mergeDocuments(documents []*goyaml.Node) *goyaml.Node {
 				list.Content = append(list.Content, value.Content...)
 				continue
 			}
+
 			if value.Kind == goyaml.SequenceNode {
 				value = &goyaml.Node{Kind: value.Kind, Line: value.Line, Content: slices.Clone(value.Content)}
 				lists[f.Name] = value
@@ -120,6 +123,7 @@ func (p *Problems) textOf(node *goyaml.Node) Text {
 	case node.Style&goyaml.FoldedStyle == 0:
 		return Text{Value: node.Value, Line: node.Line - 1, OneLine: true}
 	}
+
 	var value strings.Builder
 	indent := -1
 	for _, line := range p.text[node.Line:] {

@@ -79,6 +79,7 @@ func (c peerConfig) birdTransport(n neighbor) string {
 func (c peerConfig) birdTemplate() string {
 	var b strings.Builder
 	line := func(format string, args ...any) { fmt.Fprintf(&b, "\t"+format+"\n", args...) }
+
 	fmt.Fprintf(&b, "\n# BGPPeer %s\ntemplate bgp %s {\n", c.peer.Name, birdName(peerGroupOf(c.peer)))
 	line("local as %d;", c.asn)
 	line("passive on; # the nodes open the sessions")
@@ -90,6 +91,7 @@ func (c peerConfig) birdTemplate() string {
 	}
 	line("# If Secret %s has a password for this BGPPeer, uncomment and complete the next line:", c.secret)
 	line(`# password "PASSWORD";`)
+
 	sets := map[string][]string{}
 	for _, routes := range acceptedRoutes(c.peer, c.pools) {
 		family := "ipv6"
@@ -98,6 +100,7 @@ func (c peerConfig) birdTemplate() string {
 		}
 		sets[family] = append(sets[family], fmt.Sprintf("%s{%d,%[2]d}", routes.network, routes.length))
 	}
+
 	for _, family := range []string{"ipv4", "ipv6"} {
 		line("%s {", family)
 		if len(sets[family]) == 0 {

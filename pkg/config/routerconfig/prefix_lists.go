@@ -48,6 +48,7 @@ func prefixLists(peer *v1alpha1.BGPPeer, pools []v1alpha1.VIPPool) (name, text s
 		}
 		entries[command] = append(entries[command], "permit "+prefixListEntry(routes.network, routes.length))
 	}
+
 	var b strings.Builder
 	for _, command := range []string{"ip", "ipv6"} {
 		list := slices.Compact(slices.Sorted(slices.Values(entries[command])))
@@ -58,6 +59,7 @@ func prefixLists(peer *v1alpha1.BGPPeer, pools []v1alpha1.VIPPool) (name, text s
 			fmt.Fprintf(&b, "%s prefix-list NAME seq %d %s\n", command, 5*(i+1), entry)
 		}
 	}
+
 	sum := sha256.Sum256([]byte(b.String()))
 	name = fmt.Sprintf("%s-%x", peerGroupOf(peer), sum[:4])
 	return name, strings.ReplaceAll(b.String(), "NAME", name)

@@ -131,6 +131,7 @@ func (r Rules) annotations(svc *corev1.Service) (f requestFields) {
 		}
 		return found
 	}
+
 	f.addresses = first(addressFields)
 	f.pool = first(poolFields)
 	f.shareKey = first(shareKeyFields)
@@ -171,11 +172,13 @@ func (r *Request) readSharing(svc *corev1.Service, f requestFields, foreignShari
 	if f.shareKey.value == "" && f.shareNamespaces.value == "" {
 		return
 	}
+
 	r.Reject(AnnotationShareKey, f.shareKey.checkLength())
 	r.Reject(AnnotationShareNamespaces, f.shareNamespaces.checkLength())
 	if wasRemoved(svc.Spec.Selector) && svc.Spec.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal {
 		r.Reject(specSelector, r.tooLarge)
 	}
+
 	r.sharing = v1alpha1.Share{Key: f.shareKey.value, Backends: localBackends(svc), Namespaces: splitList(f.shareNamespaces.value)}
 	slices.Sort(r.sharing.Namespaces)
 	if f.shareKey.value == "" {
@@ -216,12 +219,14 @@ func Disagreement(a, b v1alpha1.Frontend) string {
 		return slices.Contains(share.Namespaces, namespace) ||
 			slices.Contains(share.Namespaces, everyNamespace)
 	}
+
 	other := "Service " + b.Service.Namespace + "/" + b.Service.Name
 	hidden := a.Service.Namespace != b.Service.Namespace &&
 		(b.Share == nil || !allows(b.Share, a.Service.Namespace))
 	if hidden {
 		other = "a Service of another namespace"
 	}
+
 	switch {
 	case a.Overlaps(&b) && a.IsRange():
 		return other + " already uses a port of the range " + a.Ports()

@@ -35,6 +35,7 @@ func (f *requestFields) chooseAddresses(svc *corev1.Service) {
 		_, err := netip.ParseAddr(text)
 		return err != nil
 	})
+
 	var chosen []string
 	for _, family := range families(svc) {
 		best, isPublished := chooseAddress(listed, family, ingress)
@@ -50,9 +51,11 @@ func (f *requestFields) chooseAddresses(svc *corev1.Service) {
 			chosen = append(chosen, best)
 		}
 	}
+
 	if len(chosen) == 0 && len(ingress) == 0 {
 		return
 	}
+
 	value := strings.Join(chosen, ",")
 	rest := slices.DeleteFunc(listed, func(text string) bool { return slices.Contains(chosen, text) })
 	if len(rest) > 0 {

@@ -117,6 +117,7 @@ func FromConfigMap(data map[string]string) ([]Mapping, error) {
 			m := mappingOf(found, keyAddr, key)
 			m.EmptyValue = m.EmptyValue || strings.TrimSpace(data[key]) == ""
 		}
+
 		separator := func(r rune) bool { return r == '\n' || r == ',' }
 		for line := range strings.FieldsFuncSeq(data[key], separator) {
 			line = strings.TrimSpace(line)
@@ -129,6 +130,7 @@ func FromConfigMap(data map[string]string) ([]Mapping, error) {
 			errs = append(errs, &LineError{key, "", "has no IP address as its key", keyErr.Error()})
 		}
 	}
+
 	out := make([]Mapping, 0, len(found))
 	for _, m := range found {
 		out = append(out, *m)
@@ -173,11 +175,13 @@ func readLine(
 			keyErr.Error() +
 				". Alternatively, put the address at the start of the line (2001:db8::10=default/nginx)"}
 	}
+
 	m := mappingOf(found, addr, key)
 	if rest == "" {
 		m.EmptyValue = true
 		return nil
 	}
+
 	target, err := parseTarget(key, line, rest)
 	if err != nil {
 		m.BadLines = append(m.BadLines, err.Error())

@@ -74,6 +74,7 @@ func (k *kubeVIPEgressRequest) parse(svc *corev1.Service) ([]netip.Prefix, error
 		return nil, &Error{"annotation " + kubeVIPEgressPorts, ports, "has no equivalent in Fairlead",
 			"list the destinations in annotation " + AnnotationEgress + ", or set it to true"}
 	}
+
 	_, errSwitch := oneOf(svc, kubeVIPEgress, "true", "false")
 	var errAllowed, errDenied error
 	k.allowed, errAllowed = parseNetworks(svc, kubeVIPEgressAllowed)
@@ -82,6 +83,7 @@ func (k *kubeVIPEgressRequest) parse(svc *corev1.Service) ([]netip.Prefix, error
 	if k.invalid != nil {
 		return nil, k.invalid
 	}
+
 	destinations := k.limit(everywhere)
 	if len(destinations) > maxDestinations {
 		k.invalid = &Error{"annotation " + kubeVIPEgressDenied, annotation(svc, kubeVIPEgressDenied),

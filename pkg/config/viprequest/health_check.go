@@ -53,12 +53,14 @@ func parseHealthCheck(svc *corev1.Service) (*v1alpha1.HealthCheck, error) {
 	if text == "" {
 		return nil, nil
 	}
+
 	fail := func(problem, remedy string) (*v1alpha1.HealthCheck, error) {
 		return nil, &Error{"annotation " + AnnotationHealthCheck, text, problem, remedy}
 	}
 	if yamlReference.MatchString(text) {
 		return fail("has a YAML anchor (&) or alias (*)", "replace each alias with its value")
 	}
+
 	fields := map[string]json.RawMessage{}
 	if err := yaml.UnmarshalStrict([]byte(text), &fields); err != nil {
 		return fail("is not a valid health check ("+err.Error()+")",
@@ -75,6 +77,7 @@ func parseHealthCheck(svc *corev1.Service) (*v1alpha1.HealthCheck, error) {
 				"use the fields "+strings.Join(serviceCheckFields, ", "))
 		}
 	}
+
 	var check serviceCheck
 	if err := yaml.UnmarshalStrict([]byte(text), &check); err != nil {
 		return fail("is not a valid health check ("+err.Error()+")",
@@ -89,6 +92,7 @@ func parseHealthCheck(svc *corev1.Service) (*v1alpha1.HealthCheck, error) {
 			return fail(fmt.Sprintf("has the expectedCodes %.20q, which end before they begin", codes), "use a range such as 200-399")
 		}
 	}
+
 	return &v1alpha1.HealthCheck{
 		Type: check.Type, Path: check.Path, Host: check.Host, ExpectedCodes: check.ExpectedCodes,
 		GRPCService: check.GRPCService, IntervalSeconds: check.IntervalSeconds,

@@ -87,6 +87,7 @@ func (r *Request) restoreLine(vip *v1alpha1.VIP) {
 	if !isRecorded {
 		return
 	}
+
 	line := r.line
 	if r.isInvalid(lineMethod) {
 		line.Method = last.Method
@@ -97,6 +98,7 @@ func (r *Request) restoreLine(vip *v1alpha1.VIP) {
 	if r.isInvalid(AnnotationProxyProtocol) {
 		line.ProxyProtocol, line.ProxyPorts = last.ProxyProtocol, last.ProxyPorts
 	}
+
 	r.setLine(line)
 	r.lineIsRestored = true
 }

@@ -26,10 +26,12 @@ func parsePortRanges(svc *corev1.Service) (ranges []v1alpha1.Frontend, err error
 	fail := func(problem, remedy string) ([]v1alpha1.Frontend, error) {
 		return nil, &Error{"annotation " + AnnotationPortRanges, text, problem, remedy}
 	}
+
 	items := splitList(strings.ReplaceAll(text, "\n", ","))
 	if len(items) > maxPortRanges {
 		return fail(fmt.Sprintf("has %d ranges", len(items)), fmt.Sprintf("use at most %d", maxPortRanges))
 	}
+
 	for _, item := range items {
 		r, problem := parsePortRange(item)
 		if problem != "" {

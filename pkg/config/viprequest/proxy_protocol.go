@@ -27,6 +27,7 @@ func parseProxyProtocol(svc *corev1.Service) (proxyProtocolRequest, error) {
 	fail := func(problem, remedy string) (proxyProtocolRequest, error) {
 		return proxyProtocolRequest{}, &Error{"annotation " + AnnotationProxyProtocol, text, problem, remedy}
 	}
+
 	version, list, hasPorts := strings.Cut(text, ":")
 	request := proxyProtocolRequest{version: v1alpha1.ProxyProtocol(strings.ToLower(strings.TrimSpace(version)))}
 	switch {
@@ -34,6 +35,7 @@ func parseProxyProtocol(svc *corev1.Service) (proxyProtocolRequest, error) {
 	case request.version != v1alpha1.ProxyV1 && request.version != v1alpha1.ProxyV2, hasPorts && len(splitList(list)) == 0:
 		return fail("is not a valid value", "use v1, v2 or none, or a version with a list of ports, for example v2:80,443")
 	}
+
 	for _, item := range splitList(list) {
 		port, err := strconv.ParseUint(item, 10, 16)
 		if err != nil || !slices.ContainsFunc(svc.Spec.Ports, func(p corev1.ServicePort) bool {
@@ -43,6 +45,7 @@ func parseProxyProtocol(svc *corev1.Service) (proxyProtocolRequest, error) {
 		}
 		request.ports = append(request.ports, int32(port))
 	}
+
 	slices.Sort(request.ports)
 	request.ports = slices.Compact(request.ports)
 	return request, nil

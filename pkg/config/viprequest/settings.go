@@ -53,6 +53,7 @@ func (r *Request) readSettings(svc *corev1.Service) {
 	if err == nil {
 		r.Reject(missingOrMisspelled(svc, AnnotationBackend), checkUnusedBackendAnnotations(svc, out.Backends))
 	}
+
 	out.Forwarding, err = oneOf(svc, AnnotationForwarding, v1alpha1.ForwardMasquerade,
 		v1alpha1.ForwardDirect, v1alpha1.ForwardTunnel, v1alpha1.ForwardTransparent, v1alpha1.ForwardServiceProxy)
 	r.Reject(AnnotationForwarding, err)
@@ -60,6 +61,7 @@ func (r *Request) readSettings(svc *corev1.Service) {
 	r.Reject(AnnotationScheduler, err)
 	out.HealthCheck, err = parseHealthCheck(svc)
 	r.Reject(AnnotationHealthCheck, err)
+
 	if svc.Spec.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal {
 		out.ExternalTrafficPolicy = svc.Spec.ExternalTrafficPolicy
 		out.HealthCheckNodePort = svc.Spec.HealthCheckNodePort
@@ -102,6 +104,7 @@ func parseBackends(svc *corev1.Service) (*v1alpha1.Backends, error) {
 	if err != nil || kind == "" {
 		return nil, err
 	}
+
 	out := &v1alpha1.Backends{Kind: kind}
 	if port := annotation(svc, AnnotationBackendPort); port != "" && kind == v1alpha1.BackendNodes {
 		number, err := strconv.ParseUint(port, 10, 16)
@@ -111,6 +114,7 @@ func parseBackends(svc *corev1.Service) (*v1alpha1.Backends, error) {
 		}
 		out.Port = int32(number)
 	}
+
 	if nodes := annotation(svc, AnnotationBackendNodes); nodes != "" && kind != v1alpha1.BackendPods {
 		out.NodeSelector, err = metav1.ParseToLabelSelector(nodes)
 		if err != nil {

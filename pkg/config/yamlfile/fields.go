@@ -29,6 +29,7 @@ func Fields(object *goyaml.Node, report func(f Field, cause string)) (fields []F
 		fields = append(fields, f)
 		return true
 	}
+
 	for i := 0; i+1 < len(object.Content); i += 2 {
 		key := object.Content[i]
 		f := Field{Resolve(key).Value, key.Line, object.Content[i+1]}
@@ -38,6 +39,7 @@ func Fields(object *goyaml.Node, report func(f Field, cause string)) (fields []F
 			report(f, fmt.Sprintf("the field is already set on line %d. Remove the duplicate", lines[f.Name]))
 		}
 	}
+
 	for _, f := range merged {
 		add(f)
 	}

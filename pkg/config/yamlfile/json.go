@@ -30,6 +30,7 @@ func eachJSON(data []byte, use func(*goyaml.Node) error) (isJSON bool, err error
 				"the value that starts on this line is not valid JSON. Check its quotes, commas and brackets"}
 		}
 	}
+
 	s := &jsonStream{Decoder: json.NewDecoder(bytes.NewReader(data)), data: data, line: 1}
 	s.UseNumber()
 	for range values {
@@ -59,9 +60,11 @@ func (s *jsonStream) value() (*goyaml.Node, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	s.line += bytes.Count(s.data[s.offset:s.InputOffset()], []byte("\n"))
 	s.offset = s.InputOffset()
 	node := &goyaml.Node{Kind: goyaml.ScalarNode, Line: s.line}
+
 	switch token := token.(type) {
 	case nil:
 		node.Value = "null"

@@ -18,6 +18,7 @@ func locateSyntaxError(data []byte, err error) (line int, cause string) {
 		found := eachYAML(bytes.Join(lines[:i+1], nil), func(*goyaml.Node) error { return nil })
 		return found != nil && found.Error() == err.Error()
 	})
+
 	if tab.Match(lines[line-1]) {
 		return line, "the line is indented with a tab. Use spaces instead"
 	}
@@ -26,6 +27,7 @@ func locateSyntaxError(data []byte, err error) (line int, cause string) {
 			return i, "the line contains " + name
 		}
 	}
+
 	cause = yamlPrefix.ReplaceAllString(err.Error(), "")
 	switch {
 	case strings.HasPrefix(cause, "unknown anchor"):
