@@ -40,11 +40,13 @@ func run() int {
 		fmt.Fprintf(printable.Writer(os.Stderr), "%s: %v\n", component, err)
 		return 2
 	}
+
 	tick.RelaxTimers()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	logger := klog.Background().WithName(component)
 	logger.Info("Starting the controller", "version", version.String())
+
 	if err := serve(klog.NewContext(ctx, logger), options); err != nil {
 		logger.Error(err, "Stopped")
 		return 1
@@ -62,6 +64,7 @@ func serve(ctx context.Context, o *options) error {
 	if err != nil {
 		return err
 	}
+
 	// Events and the leader election use a second set of clients, which has its own rate limit. That way a renewal of
 	// the leader's Lease never queues behind the requests that allocate addresses, and those requests never queue
 	// behind events.
@@ -74,6 +77,7 @@ func serve(ctx context.Context, o *options) error {
 		return err
 	}
 	defer recorder.Close()
+
 	registry := kube.NewRegistry()
 	settings := controller.Config{
 		Core: clients.Core, Fairlead: clients.Fairlead, Recorder: recorder, Registry: registry,
@@ -89,11 +93,13 @@ func serve(ctx context.Context, o *options) error {
 	if err != nil {
 		return err
 	}
+
 	ops, err := kube.ListenOps(kube.OpsConfig{Address: o.metricsAddress, RemoteMetrics: o.remoteMetrics, Gatherer: registry,
 		Live: c.Live, Ready: c.Ready, PprofAddress: o.pprofAddress})
 	if err != nil {
 		return err
 	}
+
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return ops.Run(ctx) })
 	group.Go(func() error { return c.Run(ctx) })

@@ -64,6 +64,7 @@ func (o *options) flags() *pflag.FlagSet {
 	flags := pflag.NewFlagSet(component, pflag.ContinueOnError)
 	flags.SortFlags = false
 	o.client.AddFlags(flags)
+
 	flags.StringVar(&o.rules.Class, "load-balancer-class", viprequest.DefaultClass,
 		"handle Services that have this spec.loadBalancerClass")
 	flags.BoolVar(&o.rules.Classless, "classless", true,
@@ -74,6 +75,7 @@ func (o *options) flags() *pflag.FlagSet {
 	flags.BoolVar(&o.rules.ForeignSharing, "metallb-sharing-across-namespaces", false,
 		"allow Services in different namespaces to share an address if they have the same metallb.io/allow-shared-ip value, as "+
 			"MetalLB does. By default, only Services in the same namespace can share an address")
+
 	flags.StringSliceVar(&o.configMapNames, "vip-configmap", nil,
 		"ConfigMap (namespace/name) that maps addresses to Services. Each key is an IP address, and each value is a Service "+
 			"(namespace/service). Can be repeated")
@@ -81,18 +83,21 @@ func (o *options) flags() *pflag.FlagSet {
 		"alias of --vip-configmap, for compatibility with kube-keepalived-vip")
 	flags.StringVar(&o.configMapSelector, "vip-configmap-selector", "",
 		"label selector for ConfigMaps in --namespace that map addresses to Services, in the same format as --vip-configmap")
+
 	flags.IntVar(&o.workers, "workers", controller.DefaultWorkers,
 		"number of Services that the controller reconciles concurrently")
 	flags.StringVar(&o.metricsAddress, "metrics-address", ":7474",
 		"host:port on which to serve /metrics, /healthz and /readyz")
 	kube.AddRemoteMetricsFlag(flags, &o.remoteMetrics)
 	kube.AddPprofFlag(flags, &o.pprofAddress)
+
 	flags.StringVar(&o.namespace, "namespace", "fairlead-system",
 		"namespace of the controller, its leader election Lease, and the ConfigMaps selected by --vip-configmap-selector")
 	flags.BoolVar(&o.leaderElect, "leader-elect", true,
 		"enable leader election, so that only one replica is active at a time")
 	flags.StringVar(&o.identity, "leader-election-identity", "",
 		"identity of this replica in the leader election Lease; if empty, the hostname with a random suffix")
+
 	kube.AddLogFlags(flags)
 	return flags
 }
@@ -106,6 +111,7 @@ func parse(args []string) (*options, error) {
 	flags := o.flags()
 	showVersion := flags.Bool("version", false, "print the version and exit")
 	flags.Usage = func() { fmt.Print(usage(flags)) }
+
 	if err := flags.Parse(args); err != nil {
 		return nil, err
 	}
@@ -116,6 +122,7 @@ func parse(args []string) (*options, error) {
 		return nil, fmt.Errorf("unexpected argument %q: the controller only accepts flags, see --help",
 			flags.Arg(0))
 	}
+
 	if err := o.defaults(); err != nil {
 		return nil, err
 	}
@@ -164,6 +171,7 @@ func (o *options) readConfigMaps() error {
 		o.configMaps = append(o.configMaps, controller.ConfigMapSource{Namespace: namespace,
 			Name: name})
 	}
+
 	if o.configMapSelector == "" {
 		return nil
 	}
@@ -175,6 +183,7 @@ func (o *options) readConfigMaps() error {
 	if o.namespace == "" {
 		return errors.New("--vip-configmap-selector requires --namespace. Set --namespace to the namespace of the ConfigMaps")
 	}
+
 	o.configMaps = append(o.configMaps, controller.ConfigMapSource{Namespace: o.namespace,
 		Selector: selector})
 	return nil

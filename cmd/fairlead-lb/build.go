@@ -32,6 +32,7 @@ func (b *balancer) build(config Config, registry *prometheus.Registry, logger kl
 	announcing := setup.AnnouncerConfig(logger, &b.speaker, config.host().Isolated())
 	announcing.FastSearch = func() bool { return leaseless.NeedsFastProbes(b.file.Load().FailoverTimeout) }
 	announcer := layer2.New(announcing)
+
 	b.elector = leaseless.New(leaseless.Config{
 		Host: b.name, Port: config.Port, Clock: election.BootTime, SetAlarm: tick.NewAlarm().Set,
 		Notify: func() { b.speaker.Notify() }, NotifyTakeover: func() { b.speaker.NotifyTakeover() },
@@ -44,6 +45,7 @@ func (b *balancer) build(config Config, registry *prometheus.Registry, logger kl
 		Ping:    nodeping.Answers,
 		Metrics: leaseless.NewMetrics(registry),
 	})
+
 	relays := speaker.NewProxyRelay("fairlead-lb", func() { b.speaker.Notify() }, registry, config.Traffic.On())
 	b.speaker = speaker.New(speaker.Config{
 		Node: b.name, Cluster: b.cluster, Elector: b.elector, Recorder: recorder{logger}, PMTU: pmtu.New(),
@@ -61,6 +63,7 @@ func (b *balancer) build(config Config, registry *prometheus.Registry, logger kl
 		OnReconciled:        func(state speaker.HostState) time.Duration { return b.host.UpdateObstacles(state) },
 		Metrics:             speaker.NewMetrics(registry),
 	})
+
 	b.host = &standalone.Host{
 		Name: b.name, Port: config.Port, Speaker: b.speaker, Elector: b.elector,
 		Meter:  b.layers.Meter(b.speaker, config.Traffic, registry, logger),
@@ -72,6 +75,7 @@ func (b *balancer) build(config Config, registry *prometheus.Registry, logger kl
 	b.host.Notifier = &track.Notifier{
 		State: b.host.State, AwaitsRoutes: b.host.AwaitsRoutes, Priority: b.host.Checks.Priority, SetPromoted: b.elector.SetPromoted,
 	}
+
 	b.addMetrics(registry)
 }
 
@@ -80,14 +84,17 @@ func (b *balancer) addMetrics(registry *prometheus.Registry) {
 		Name: "fairlead_lb_host_checks_failing",
 		Help: "Number of host checks that are failing on this host.",
 	}, func() float64 { return float64(b.host.Checks.Failing()) }))
+
 	registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "fairlead_lb_vips_without_holder",
 		Help: "Number of VIPs that are not announced, because no host holds them or because this host does not advertise them to any BGP router.",
 	}, func() float64 { return float64(len(withoutHolder(b.host.Status()))) }))
+
 	registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "fairlead_lb_vips_with_ineligible_host",
 		Help: "Number of VIPs that list a running host that could not hold them, for example because it does not have their interface.",
 	}, func() float64 { return float64(len(withIneligibleHost(b.host.Status()))) }))
+
 	registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "fairlead_lb_file_valid",
 		Help: "Whether the configuration file is valid (1), or the last reload failed (0).",

@@ -45,9 +45,11 @@ func checkCommand(config *Config) *cobra.Command {
 			if err != nil {
 				return err
 			}
+
 			// Check the external commands that the configuration file names last, so that the results of the other
 			// checks are printed even if such a command is invalid.
 			defer func() { err = errors.Join(content.CheckCommands(), err) }()
+
 			w := cmd.OutOrStdout()
 			notes, failingScripts := content.CheckScripts()
 			for _, note := range append(notes, content.Notes...) {
@@ -57,12 +59,14 @@ func checkCommand(config *Config) *cobra.Command {
 			if fileOnly {
 				return nil
 			}
+
 			this := content.CheckHostListed()
 			if len(args) > 0 && this.State == sysctl.NeedsYou {
 				fmt.Fprintln(w, "This host is not listed in the configuration file, so the file was validated but the host's requirements were "+
 					"not checked.")
 				return nil
 			}
+
 			fmt.Fprintln(w)
 			content.ReplaceDefaultScheduler(setup.SchedulerWithoutMaglev)
 			findings := setup.Survey(cmd.Context(), config.host(), setup.File{
@@ -76,6 +80,7 @@ func checkCommand(config *Config) *cobra.Command {
 			return setup.Report(w, findings)
 		},
 	}
+
 	command.Flags().BoolVar(&fileOnly, "file-only", false, "check only the configuration file, and skip this host's requirements")
 	return command
 }

@@ -45,6 +45,7 @@ func convertCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
+
 			i := slices.IndexFunc(files, isYAML)
 			if i < 0 {
 				return convertKeepalived(cmd, files, hosts)
@@ -56,6 +57,7 @@ func convertCommand() *cobra.Command {
 			return convertAlive(cmd, files[0])
 		},
 	}
+
 	command.Flags().StringSliceVar(&hosts, "hosts", nil,
 		"IP address of each host, in the same order as the files. Required unless the files contain unicast addresses")
 	command.Flags().StringSliceVar(&configIDs, "config-ids", nil,
@@ -72,6 +74,7 @@ func readFilesToConvert(paths, configIDs []string) ([]keepalived.File, error) {
 			"Specify one file for each host, and repeat the path if hosts share a file",
 			len(configIDs), len(paths))
 	}
+
 	files := make([]keepalived.File, len(paths))
 	for i, path := range paths {
 		text, err := readWithinLimit(path)
@@ -131,6 +134,7 @@ func convertKeepalived(cmd *cobra.Command, files []keepalived.File, hosts []stri
 		}
 		input.Hosts = append(input.Hosts, addr)
 	}
+
 	result, err := keepalived.Convert(input)
 	if err != nil {
 		return err
@@ -138,6 +142,7 @@ func convertKeepalived(cmd *cobra.Command, files []keepalived.File, hosts []stri
 	if err := printConverted(cmd, result.YAML, result.Notes); err != nil {
 		return err
 	}
+
 	if len(result.Problems) > 0 {
 		return fmt.Errorf("the following settings were not converted. "+
 			"Resolve them before you use the output:\n%s", strings.Join(result.Problems, "\n"))

@@ -34,6 +34,7 @@ func writeHealth(w io.Writer, status standalone.Status) error {
 			head = ""
 		}
 	}
+
 	head = "\nBACKENDS HERE\tPORT\tBACKEND\tWEIGHT\tOPEN CONNS\tHEALTH\n"
 	for _, vip := range status.VIPs {
 		for _, b := range vip.BackendList {
@@ -42,6 +43,7 @@ func writeHealth(w io.Writer, status standalone.Status) error {
 			head = ""
 		}
 	}
+
 	for _, vip := range status.VIPs {
 		if vip.NotifyError != "" {
 			fmt.Fprintf(table, "\nThe last notify command for %s did not succeed. %s\n", vip.Address, vip.NotifyError)

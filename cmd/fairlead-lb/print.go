@@ -52,6 +52,7 @@ func manifestCommand() *cobra.Command {
 			return err
 		},
 	}
+
 	command.Flags().StringVar(&image, "image", "", "Fairlead container image (required)")
 	return command
 }
@@ -79,6 +80,7 @@ func unitCommand() *cobra.Command {
 			return err
 		},
 	}
+
 	command.Flags().BoolVar(&ofRelay, "relay", false, "print the unit for the PROXY protocol relay instead. "+
 		"Save it as /etc/systemd/system/fairlead-relay.service")
 	return command

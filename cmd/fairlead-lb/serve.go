@@ -96,6 +96,7 @@ func serve(ctx context.Context, config Config) error {
 	reload := make(chan os.Signal, 1)
 	// Catch SIGHUP from the start, because it would otherwise terminate the process.
 	signal.Notify(reload, syscall.SIGHUP)
+
 	content, err := config.read()
 	if err != nil {
 		return err // nothing on this host has been changed yet
@@ -104,6 +105,7 @@ func serve(ctx context.Context, config Config) error {
 	if err != nil {
 		return fmt.Errorf("cannot read the hostname: %w", err)
 	}
+
 	logger := klog.FromContext(ctx)
 	logger.Info("Starting fairlead-lb", "version", version.String(), "host", name, "file", content.Path, "vips", len(content.VIPs))
 	for _, note := range content.Notes {
@@ -112,12 +114,14 @@ func serve(ctx context.Context, config Config) error {
 	if err := content.CheckCommands(); err != nil {
 		logger.Error(err, "Some check or notify commands in the configuration file cannot run on this host")
 	}
+
 	tick.RelaxTimers()
 	layers, err := setup.Open(config.host())
 	if err != nil {
 		return err
 	}
 	defer layers.Close()
+
 	b := &balancer{name: name, logger: logger, layers: layers, cluster: standalone.NewCluster(name)}
 	b.own, err = layers.Host.Own()
 	if err != nil {
@@ -130,12 +134,14 @@ func serve(ctx context.Context, config Config) error {
 	if err := layers.Provide(ctx, content.Needs()); err != nil {
 		return err
 	}
+
 	registry := kube.NewRegistry()
 	b.reloader = standalone.NewReloader(content, b.reload)
 	b.build(config, registry, logger)
 	if err := b.inheritBoundVIPs(ctx); err != nil {
 		return err
 	}
+
 	b.chooseScheduler(content)
 	b.applyFile(content)
 	return b.run(ctx, config, registry, reload)
@@ -200,15 +206,18 @@ func (b *balancer) run(
 	if err != nil {
 		return err
 	}
+
 	file := b.file.Load()
 	group, ctx := errgroup.WithContext(ctx)
 	// The context named working is not cancelled together with ctx, but only after the speaker has transferred its VIPs
 	// to other hosts. The parts that use it therefore keep running during the transfer.
 	working, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
+
 	group.Go(func() error { return ops.Run(working) })
 	control := standalone.Control{Status: b.statusWithConflicts, Move: b.host.Move, Reload: b.reloader.Reload, Test: b.host.Test}
 	group.Go(func() error { return control.Serve(working, config.Node.StateDir) })
+
 	var work sync.WaitGroup
 	defer work.Wait()
 	work.Go(func() {
@@ -223,6 +232,7 @@ func (b *balancer) run(
 			b.logger.Error(err, "Cannot tell systemd that this host is ready")
 		}
 	})
+
 	group.Go(func() error {
 		defer stop()
 		return b.speaker.Run(ctx)

@@ -50,6 +50,7 @@ func statusCommand(config *Config) *cobra.Command {
 			if err != nil {
 				return err
 			}
+
 			if output == "table" {
 				err = writeStatus(cmd.OutOrStdout(), status)
 			} else {
@@ -57,11 +58,13 @@ func statusCommand(config *Config) *cobra.Command {
 				encoder.SetIndent("", "  ")
 				err = encoder.Encode(status)
 			}
+
 			err = cmp.Or(err, checkAllAnnounced(status), checkAllHealthy(status), checkAllAnswered(status))
 			return errors.Join(err, checkAllEligible(status), checkNoConflicts(status), checkNoFault(status),
 				checkNamesDiffer(status), checkFileAccepted(status))
 		},
 	}
+
 	command.Flags().StringVarP(&output, "output", "o", "table", "output format (table or json)")
 	return command
 }
@@ -110,6 +113,7 @@ func writeStatus(w io.Writer, status standalone.Status) error {
 	if err := table.Flush(); err != nil {
 		return err
 	}
+
 	fmt.Fprintln(w)
 	fmt.Fprintln(table, "HOST\tADDRESS\tLAST SEEN\tFILE")
 	for _, host := range status.Hosts {
@@ -132,6 +136,7 @@ func writeStatus(w io.Writer, status standalone.Status) error {
 	if err := table.Flush(); err != nil {
 		return err
 	}
+
 	writeDifferentFile(w, status)
 	writeUnheard(w, status)
 	if err := writeHealth(w, status); err != nil {
@@ -143,6 +148,7 @@ func writeStatus(w io.Writer, status standalone.Status) error {
 	if i := slices.IndexFunc(status.VIPs, func(vip standalone.VIPStatus) bool { return vip.NoRelay != "" }); i >= 0 {
 		fmt.Fprintf(w, "\nThis host cannot serve all ports of %s: %s\n", status.VIPs[i].Address, status.VIPs[i].NoRelay)
 	}
+
 	writeNotes(w, status)
 	_, err := fmt.Fprintln(w, "\nConnectivity was not tested. To test it, run: fairlead-lb test")
 	return err

@@ -47,6 +47,7 @@ func testCommand(config *Config) *cobra.Command {
 			if output != "table" && output != "json" {
 				return fmt.Errorf("invalid --output %q. Use table or json", output)
 			}
+
 			vip := ""
 			if len(args) > 0 {
 				vip = args[0]
@@ -55,6 +56,7 @@ func testCommand(config *Config) *cobra.Command {
 			if err != nil {
 				return err
 			}
+
 			if output == "table" {
 				err = result.Write(cmd.OutOrStdout())
 			} else {
@@ -62,12 +64,14 @@ func testCommand(config *Config) *cobra.Command {
 				encoder.SetIndent("", "  ")
 				err = encoder.Encode(result)
 			}
+
 			if err == nil && !result.Healthy {
 				err = errors.New("the test did not pass")
 			}
 			return err
 		},
 	}
+
 	command.Flags().StringVarP(&output, "output", "o", "table", "output format (table or json)")
 	command.Flags().BoolVar(&noConnect, "no-connect", false, "do not open test connections to the VIP. Use this flag if a firewall blocks this host from the VIP")
 	command.Flags().StringVar(&path, "http", "", connectivity.RequestUsage)

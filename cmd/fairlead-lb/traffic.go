@@ -14,6 +14,7 @@ func writeTraffic(w io.Writer, status standalone.Status) error {
 	if status.TrafficError != "" {
 		fmt.Fprintf(w, "\nCannot read the traffic counters: %s\n", status.TrafficError)
 	}
+
 	table := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)
 	amount := func(count uint64) string { return model.Amount(float64(count)) }
 	head := "\nTRAFFIC HERE\tPORT\tCONNS\tPKTS IN\tPKTS OUT\tBYTES IN\tBYTES OUT\n"
@@ -28,5 +29,6 @@ func writeTraffic(w io.Writer, status standalone.Status) error {
 			head = ""
 		}
 	}
+
 	return table.Flush()
 }

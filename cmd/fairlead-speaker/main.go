@@ -103,6 +103,7 @@ func checkCommand() *cobra.Command {
 			})
 		},
 	}
+
 	config.AddFlags(command.Flags())
 	command.Flags().StringVar(&client.Kubeconfig, "kubeconfig", "",
 		"path of the speakers' kubeconfig file; if empty, the ServiceAccount of the pod is used")
@@ -135,6 +136,7 @@ func cleanupCommand() *cobra.Command {
 			return setup.Cleanup(cmd.Context(), &config)
 		},
 	}
+
 	config.AddFlags(command.Flags())
 	return command
 }

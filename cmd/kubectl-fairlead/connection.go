@@ -78,6 +78,7 @@ func (c *connection) createClients() error {
 	if c.clients != nil {
 		return nil
 	}
+
 	rules := clientcmd.NewDefaultClientConfigLoadingRules()
 	rules.ExplicitPath = c.kubeconfig
 	loader := clientcmd.NewNonInteractiveDeferredLoadingClientConfig(rules, &c.overrides)
@@ -89,6 +90,7 @@ func (c *connection) createClients() error {
 	if err != nil {
 		return kubeconfigError(err)
 	}
+
 	config.QPS, config.Burst = kube.DefaultQPS, kube.DefaultBurst
 	config.Wrap(func(next http.RoundTripper) http.RoundTripper { return &clockTransport{next, c} })
 	c.namespace = namespace

@@ -87,6 +87,7 @@ func runConvert(cmd *cobra.Command, conn *connection, files []string) error {
 	if len(files) == 0 {
 		files = []string{"-"}
 	}
+
 	var inputs []convert.Input
 	size := 0
 	for _, file := range files {
@@ -100,6 +101,7 @@ func runConvert(cmd *cobra.Command, conn *connection, files []string) error {
 		inputs = append(inputs, input)
 		size += len(input.YAML)
 	}
+
 	result, err := convert.Convert(inputs...)
 	if err != nil {
 		return err
@@ -107,6 +109,7 @@ func runConvert(cmd *cobra.Command, conn *connection, files []string) error {
 	for _, note := range result.Notes {
 		fmt.Fprintln(cmd.ErrOrStderr(), note)
 	}
+
 	if result.Empty() {
 		if result.LacksPools {
 			// No pool was found. Call fitToCluster anyway, because it prints the addresses of the existing Services
@@ -117,9 +120,11 @@ func runConvert(cmd *cobra.Command, conn *connection, files []string) error {
 		return fmt.Errorf("found nothing to convert in %s. For the supported resources, run: kubectl fairlead convert "+
 			"--help", strings.Join(names, ", "))
 	}
+
 	if err := fitToCluster(cmd, conn, &result); err != nil {
 		fmt.Fprintln(cmd.ErrOrStderr(), "The pools were not checked against the cluster:", printable.Line(err.Error()))
 	}
+
 	text, err := result.YAML()
 	if err != nil {
 		return err
@@ -148,11 +153,13 @@ func fitToCluster(cmd *cobra.Command, conn *connection, result *convert.Result) 
 	if err != nil {
 		return err
 	}
+
 	used, _ := reader.ServiceAddresses(cmd.Context()) // printForecast reports if the Services cannot be read
 	notes := result.KeepAvoidedAddresses(used)
 	for _, note := range append(notes, result.KeepServiceInterfaces(used, cluster.ChooseInterfaces)...) {
 		fmt.Fprintln(cmd.ErrOrStderr(), printable.Line(note))
 	}
+
 	var pools []*v1alpha1.VIPPool
 	for i := range result.Pools {
 		pool := &result.Pools[i]
@@ -168,6 +175,7 @@ func fitToCluster(cmd *cobra.Command, conn *connection, result *convert.Result) 
 		}
 		pools = append(pools, pool)
 	}
+
 	var found explain.Part
 	cluster.Preflight(&found, pools)
 	for _, note := range slices.Concat(found.Problems, found.Notes) {
@@ -179,6 +187,7 @@ func fitToCluster(cmd *cobra.Command, conn *connection, result *convert.Result) 
 	if err := warnOfAPIServerAddress(cmd, conn, cluster, *result); err != nil {
 		fmt.Fprintln(cmd.ErrOrStderr(), "It is unknown whether your kubeconfig depends on the old load balancer:", printable.Line(err.Error()))
 	}
+
 	if len(cluster.Speakers()) == 0 {
 		return fmt.Errorf("no speaker is running in namespace %s, so the node subnets and kube-proxy's mode are unknown. Install "+
 			"Fairlead without a pool, then run convert again", conn.systemNamespace)
@@ -207,6 +216,7 @@ func readInput(in io.Reader, file string) (convert.Input, error) {
 		defer func() { _ = opened.Close() }() // the file is only read, so an error from Close loses no data
 		name, in = file, opened
 	}
+
 	text, err := convert.Limit.Load(in)
 	if err != nil {
 		return convert.Input{}, fmt.Errorf("read %s: %w", name, err)

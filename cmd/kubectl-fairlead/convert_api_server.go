@@ -29,6 +29,7 @@ func warnOfAPIServerAddress(cmd *cobra.Command, conn *connection, cluster *expla
 	if conn.serverHost == "" {
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(cmd.Context(), apiServerCheckTimeout)
 	defer cancel()
 	addresses, err := net.DefaultResolver.LookupNetIP(ctx, "ip", conn.serverHost)
@@ -40,6 +41,7 @@ func warnOfAPIServerAddress(cmd *cobra.Command, conn *connection, cluster *expla
 	if len(addresses) == 0 {
 		return nil
 	}
+
 	services, err := conn.clients.Core.CoreV1().Services(metav1.NamespaceAll).List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return fmt.Errorf("read Services: %w", err)
@@ -58,12 +60,14 @@ func describeAddressUse(addr netip.Addr, services []corev1.Service, mappings *co
 		parsed, err := netip.ParseAddr(text)
 		return err == nil && parsed == addr
 	}
+
 	for _, service := range services {
 		inStatus := slices.ContainsFunc(service.Status.LoadBalancer.Ingress, func(ingress corev1.LoadBalancerIngress) bool { return matches(ingress.IP) })
 		if inStatus || slices.ContainsFunc(service.Spec.ExternalIPs, matches) {
 			return fmt.Sprintf("an address of Service %s/%s", service.Namespace, service.Name)
 		}
 	}
+
 	if mappings != nil {
 		for key := range mappings.Data {
 			if matches(strings.ReplaceAll(key, "-", ":")) { // a key cannot contain the colons of IPv6

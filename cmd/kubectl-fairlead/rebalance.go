@@ -55,6 +55,7 @@ func runRebalance(ctx context.Context, out io.Writer, mover *move.Mover, pool st
 	if err != nil {
 		return &exitError{statusUnhealthy, err}
 	}
+
 	for _, speaker := range mover.Cluster.FailingSpeakers() {
 		fmt.Fprintf(out, "No VIPs will be moved to node %s: %s.\n", speaker.Node, speaker.Reason)
 	}
@@ -62,12 +63,14 @@ func runRebalance(ctx context.Context, out io.Writer, mover *move.Mover, pool st
 		fmt.Fprintln(out, "The VIPs are already spread evenly.")
 		return nil
 	}
+
 	fmt.Fprintf(out, "%d of %d VIPs will move:\n", len(moves), len(mover.Facts.VIPs))
 	for _, planned := range moves {
 		vip := mover.Cluster.VIP(planned.VIP)
 		from, to := mover.Cluster.Holder(planned.VIP), planned.To.Node
 		fmt.Fprintf(out, "  %s from %s to %s%s\n", vip.Spec.Address, from, to, mover.Cluster.MoveCaveat(vip, from, to, time.Time{}))
 	}
+
 	if dryRun {
 		return nil
 	}

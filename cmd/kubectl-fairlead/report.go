@@ -68,6 +68,7 @@ func (o *reportOptions) run(cmd *cobra.Command, reader *collect.Reader, _ []stri
 	if o.file == "" {
 		o.file = "fairlead-report-" + time.Now().UTC().Format("20060102-150405") + ".tar.gz"
 	}
+
 	file, err := os.OpenFile(o.file, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return fmt.Errorf("cannot create the archive: %w. Use --file to specify a path that does not exist yet", err)
@@ -78,6 +79,7 @@ func (o *reportOptions) run(cmd *cobra.Command, reader *collect.Reader, _ []stri
 	if err := errors.Join(err, errArchive, file.Close()); err != nil {
 		return errors.Join(err, os.Remove(o.file))
 	}
+
 	result := struct {
 		Archive string `json:"archive"`
 		bugreport.Contents

@@ -53,6 +53,7 @@ func routerCommand(conn *connection) *cobra.Command {
 		Args:    cobra.MaximumNArgs(1),
 		RunE:    conn.withReader(o.run),
 	}
+
 	flags := cmd.Flags()
 	flags.Uint32Var(&o.ASN, "asn", 0, "AS number of the router; if 0, spec.asn of the BGPPeer is used")
 	flags.StringVar((*string)(&o.Format), "format", string(routerconfig.FRR), "configuration format: frr, or bird for BIRD 2")
@@ -73,6 +74,7 @@ func (o *routerOptions) run(cmd *cobra.Command, reader *collect.Reader, args []s
 		return errors.New("--running only works with FRR. For BIRD, remove the flag and replace the whole configuration file with " +
 			"the output")
 	}
+
 	o.Peer = strings.Join(args, "")
 	o.Running, err = readRunning(o.runningFile, cmd.InOrStdin())
 	if err != nil {
@@ -82,6 +84,7 @@ func (o *routerOptions) run(cmd *cobra.Command, reader *collect.Reader, args []s
 	if err != nil && o.router != "" {
 		return fmt.Errorf("invalid --router %q: must be the IP address of the router", o.router)
 	}
+
 	cluster, err := reader.BGPCluster(cmd.Context())
 	if err != nil {
 		return err
@@ -90,6 +93,7 @@ func (o *routerOptions) run(cmd *cobra.Command, reader *collect.Reader, args []s
 	if err != nil {
 		return err
 	}
+
 	fmt.Fprint(cmd.OutOrStdout(), text)
 	for _, warning := range warnings {
 		fmt.Fprintln(cmd.ErrOrStderr(), printable.Line(warning))
@@ -105,6 +109,7 @@ func readRunning(name string, in io.Reader) (string, error) {
 	if name == "" {
 		return "", nil
 	}
+
 	if name != "-" {
 		file, err := os.Open(name)
 		if err != nil {
@@ -113,6 +118,7 @@ func readRunning(name string, in io.Reader) (string, error) {
 		defer func() { _ = file.Close() }()
 		in = file
 	}
+
 	text, err := io.ReadAll(io.LimitReader(in, maxRunningSize))
 	if err == nil && !strings.Contains("\n"+string(text), "\nrouter bgp ") {
 		err = errors.New("the input has no \"router bgp\" line. Pass the output of \"show running-config\"")

@@ -115,6 +115,7 @@ func (o *statusOptions) await(cmd *cobra.Command, reader *collect.Reader) (expla
 		if !o.wait || isFinal || !time.Now().Before(end) {
 			return status, err
 		}
+
 		summary := status.Summary
 		if err != nil {
 			summary = err.Error()
@@ -125,6 +126,7 @@ func (o *statusOptions) await(cmd *cobra.Command, reader *collect.Reader) (expla
 			printed = summary
 			fmt.Fprintln(cmd.ErrOrStderr(), "Waiting.", printable.Line(summary))
 		}
+
 		select {
 		case <-cmd.Context().Done():
 			return status, cmd.Context().Err()

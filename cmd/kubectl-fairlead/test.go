@@ -89,11 +89,13 @@ func runTest(cmd *cobra.Command, conn *connection, arg string, options collect.T
 	if err != nil {
 		return err
 	}
+
 	options.Startup = min(conn.startup+time.Since(started), maxStartup)
 	result, err := reader.Test(cmd.Context(), arg, options)
 	if err != nil {
 		return err
 	}
+
 	err = printResult(cmd.OutOrStdout(), output, result, result.Write)
 	switch {
 	case err != nil || result.Healthy:

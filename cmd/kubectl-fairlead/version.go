@@ -33,6 +33,7 @@ func versionCommand(conn *connection) *cobra.Command {
 			return printResult(cmd.OutOrStdout(), output, versions, func(w io.Writer) error { return writeVersions(w, versions) })
 		},
 	}
+
 	addOutputFlag(cmd, &output, "output format: json or yaml; if empty, text")
 	cmd.Flags().BoolVar(&onlyClient, "client", false, "print only the plugin's version, without contacting the cluster")
 	return cmd

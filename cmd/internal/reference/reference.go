@@ -21,6 +21,7 @@ func CheckProgram(t *testing.T, root *cobra.Command, leftOut ...string) {
 	commands := table("command", "effect")
 	var flags []string              // the table row of each flag
 	takers := map[string][]string{} // for each row, the commands that accept the flag
+
 	var visit func(*cobra.Command)
 	visit = func(c *cobra.Command) {
 		if c.Runnable() {
@@ -44,6 +45,7 @@ func CheckProgram(t *testing.T, root *cobra.Command, leftOut ...string) {
 		}
 	}
 	visit(root)
+
 	text := ""
 	if root.HasSubCommands() {
 		text = commands
