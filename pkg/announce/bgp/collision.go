@@ -48,8 +48,15 @@ func (s *sessionTracker) areDuplicatePeers(first, later Peer) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	a, b := s.byRouter[first.Router], s.byRouter[later.Router]
-	if a == nil || b == nil || a.peer != first || b.peer != later || b.Problem == "" ||
-		first.Router.Is4() != later.Router.Is4() || a.routerID.IsValid() && b.routerID.IsValid() && a.routerID != b.routerID {
+	if a == nil || b == nil {
+		return false
+	}
+	if a.peer != first || b.peer != later || b.Problem == "" {
+		return false
+	}
+
+	routerIDsDiffer := a.routerID.IsValid() && b.routerID.IsValid() && a.routerID != b.routerID
+	if first.Router.Is4() != later.Router.Is4() || routerIDsDiffer {
 		return false
 	}
 	return a.endedByCollision(b) || b.endedByCollision(a)

@@ -46,11 +46,16 @@ func (s *Speaker) setRoutes(routes []Route, retag bool) error {
 	s.withheldRoutes = map[netip.Addr]error{}
 	var changed, gone []*apiutil.Path
 	for _, route := range routes {
-		if is4 := route.VIP.Is4(); is4 && !hasHop4 || !is4 && !hasHop6 {
+		hasHop := hasHop6
+		if route.VIP.Is4() {
+			hasHop = hasHop4
+		}
+		if !hasHop {
 			s.withheldRoutes[route.VIP] = errNoNextHop
 			continue
 		}
-		if s.routes[route.prefix()] != route || retag && route.Only != "" {
+		needsNewTags := retag && route.Only != ""
+		if s.routes[route.prefix()] != route || needsNewTags {
 			path, err := route.toGoBGPPath(s.exportSettings)
 			if err != nil {
 				s.withheldRoutes[route.VIP] = err

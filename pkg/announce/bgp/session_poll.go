@@ -100,14 +100,18 @@ func (s *session) applyStats(f *sessionStats, now time.Time) {
 		if is4 && extended {
 			return s.capabilities.ipv4 && s.capabilities.extendedNextHop
 		}
-		return hop.IsValid() && (is4 && s.capabilities.ipv4 || !is4 && s.capabilities.ipv6)
+		return hop.IsValid() && s.capabilities.acceptsFamily(is4)
 	}
 	s.NoIPv4 = !carries(true)
 	s.NoIPv6 = !carries(false)
-	s.NoHop = s.NoIPv4 && s.capabilities.ipv4 || s.NoIPv6 && s.capabilities.ipv6
+	lacksHop4 := s.NoIPv4 && s.capabilities.ipv4
+	lacksHop6 := s.NoIPv6 && s.capabilities.ipv6
+	s.NoHop = lacksHop4 || lacksHop6
 	s.NoExtendedHop = extended && s.capabilities.ipv4 && !s.capabilities.extendedNextHop
 	for _, is4 := range families {
-		s.Pending = s.Pending || carries(is4) && f.sentRoutes.forFamily(is4) < f.wantedRoutes.forFamily(is4)
+		if carries(is4) && f.sentRoutes.forFamily(is4) < f.wantedRoutes.forFamily(is4) {
+			s.Pending = true
+		}
 	}
 	switch {
 	case !s.peer.BFD:

@@ -172,6 +172,14 @@ type capabilities struct {
 	gracefulRestart bool // the router keeps the node's routes during a restart (RFC 4724)
 }
 
+// acceptsFamily reports whether the router accepts IPv4 routes (if is4) or IPv6 routes.
+func (c capabilities) acceptsFamily(is4 bool) bool {
+	if is4 {
+		return c.ipv4
+	}
+	return c.ipv6
+}
+
 // capabilitiesOf reads the capabilities of a router. A router that lists no address family supports only IPv4.
 func capabilitiesOf(state apiutil.PeerState) (o capabilities) {
 	named := false

@@ -124,7 +124,9 @@ func (s *probeSession) addSuccessors(successorsOf func(model.Binding) []string) 
 // nextRoundQueries returns the questions of the next round.
 func (s *probeSession) nextRoundQueries() (questions []addressQuery) {
 	for _, b := range s.bindings {
-		if t := s.targets[b]; s.round > 0 && s.round < probeCount && s.round <= len(t.successors) && !s.isAddressInUse(b) {
+		t := s.targets[b]
+		roundHasSuccessor := s.round > 0 && s.round < probeCount && s.round <= len(t.successors)
+		if roundHasSuccessor && !s.isAddressInUse(b) {
 			questions = append(questions, addressQuery{b, t.successors[s.round-1], true})
 		}
 		if q, needed := s.queryFor(b); needed {

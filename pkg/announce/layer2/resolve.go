@@ -36,7 +36,8 @@ func Resolve(index int, sender, target netip.Addr) (net.HardwareAddr, error) {
 		var n int
 		var reply arp.Packet
 		n, _, err = conn.ReadFrom(buffer)
-		if err == nil && reply.UnmarshalBinary(buffer[:n]) == nil && reply.Operation == arp.OperationReply && reply.SenderIP == target {
+		isARP := err == nil && reply.UnmarshalBinary(buffer[:n]) == nil
+		if isARP && reply.Operation == arp.OperationReply && reply.SenderIP == target {
 			return reply.SenderHardwareAddr, nil
 		}
 	}

@@ -122,7 +122,10 @@ func (f *Forwarder) forwardErrors(conn net.PacketConn) {
 		}
 		from, isIP := source.(*net.IPAddr)
 		c, ok := quotedConnection(buffer[:size])
-		if err != nil || !isIP || !ok || recent[c] || limiter.Tokens() < 1 {
+		if err != nil || !isIP || !ok {
+			continue
+		}
+		if recent[c] || limiter.Tokens() < 1 {
 			continue
 		}
 		nodes := *f.nodes.Load()
@@ -148,13 +151,13 @@ type connection struct {
 // quotedConnection returns the connection of the packet that is quoted in an ICMP error (RFC 1191, RFC 4443).
 func quotedConnection(message []byte) (c connection, ok bool) {
 	const header, fragmentationNeeded = 8, 4
+	quotesIPv4 := len(message) >= header+ipv4.HeaderLen+4 && message[header]>>4 == 4
+	quotesIPv6 := len(message) >= header+ipv6.HeaderLen+4 && message[header]>>4 == 6
 	switch {
-	case len(message) >= header+ipv4.HeaderLen+4 && message[header]>>4 == 4 &&
-		message[0] == byte(ipv4.ICMPTypeDestinationUnreachable) && message[1] == fragmentationNeeded:
+	case quotesIPv4 && message[0] == byte(ipv4.ICMPTypeDestinationUnreachable) && message[1] == fragmentationNeeded:
 		p := message[header:]
 		return connection{netip.AddrFrom4([4]byte(p[12:])), netip.AddrFrom4([4]byte(p[16:])), [4]byte(p[20:])}, true
-	case len(message) >= header+ipv6.HeaderLen+4 && message[header]>>4 == 6 &&
-		message[0] == byte(ipv6.ICMPTypePacketTooBig):
+	case quotesIPv6 && message[0] == byte(ipv6.ICMPTypePacketTooBig):
 		p := message[header:]
 		return connection{netip.AddrFrom16([16]byte(p[8:])), netip.AddrFrom16([16]byte(p[24:])), [4]byte(p[40:])}, true
 	}
