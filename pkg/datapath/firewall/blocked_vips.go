@@ -77,6 +77,7 @@ func blockedDestination(rule []nfnetlink.Expression) (addr netip.Addr) {
 func loadsDestination(payload []byte) bool {
 	offset := nfnetlink.Number(payload, unix.NFTA_PAYLOAD_OFFSET)
 	size := nfnetlink.Number(payload, unix.NFTA_PAYLOAD_LEN)
-	return nfnetlink.Number(payload, unix.NFTA_PAYLOAD_BASE) == unix.NFT_PAYLOAD_NETWORK_HEADER &&
-		(offset == 16 && size == 4 || offset == 24 && size == 16)
+	isDestination4 := offset == 16 && size == 4
+	isDestination6 := offset == 24 && size == 16
+	return nfnetlink.Number(payload, unix.NFTA_PAYLOAD_BASE) == unix.NFT_PAYLOAD_NETWORK_HEADER && (isDestination4 || isDestination6)
 }

@@ -38,7 +38,9 @@ func UsesConntrack(ownTable string) (bool, error) {
 		seen[table] = true
 		uses := false
 		err := eachRule(ruleset.conn, table, func(rule []byte) {
-			uses = uses || !isKubernetesRule(rule) && ruleUsesConntrack(rule)
+			if !uses && !isKubernetesRule(rule) {
+				uses = ruleUsesConntrack(rule)
+			}
 		})
 		if err != nil {
 			return true, fmt.Errorf("list table %s of nftables: %w", chain.table, err)

@@ -74,8 +74,18 @@ func (p Packet) traverses(chain chainInfo) bool {
 	if p.AnswerOf.IsValid() {
 		return chain.hook == unix.NF_INET_FORWARD && chain.priority <= ipvsPriority
 	}
-	return chain.hook == unix.NF_INET_PRE_ROUTING || p.Out != "" && chain.hook == unix.NF_INET_FORWARD ||
-		p.Out == "" && chain.hook == unix.NF_INET_LOCAL_IN && (chain.priority < ipvsPriority || p.ProxyProtocol != 0 || p.ToServer)
+
+	switch chain.hook {
+	case unix.NF_INET_PRE_ROUTING:
+		return true
+	case unix.NF_INET_FORWARD:
+		return p.Out != ""
+	case unix.NF_INET_LOCAL_IN:
+		goesToSocket := p.ProxyProtocol != 0 || p.ToServer
+		return p.Out == "" && (chain.priority < ipvsPriority || goesToSocket)
+	default:
+		return false
+	}
 }
 
 // portsInInputHook returns the port or the range that a rule in the input hook must accept, such as 80 or 100-200.

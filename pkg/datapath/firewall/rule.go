@@ -208,7 +208,9 @@ func (r *ruleEvaluator) applyCondition(register uint64, size int, inverted bool,
 		}
 	}
 	r.mismatch = holds(have) == inverted
-	r.matchedDestination = r.matchedDestination || destination && !inverted
+	if destination && !inverted {
+		r.matchedDestination = true
+	}
 }
 
 // setVerdict sets the rule's verdict and jump target if data contains a verdict.
@@ -254,7 +256,8 @@ func (r *ruleEvaluator) matchIptables(name string, revision uint32, data []byte)
 	switch info := info.(type) {
 	case *xt.Comment:
 	case *xt.AddrTypeV1:
-		plain := info.Source == 0 && info.Flags == 0 && r.packet.Out == "" && state != stateEstablished
+		testsOnlyDestination := info.Source == 0 && info.Flags == 0
+		plain := testsOnlyDestination && r.packet.Out == "" && state != stateEstablished
 		r.mismatch = plain && info.Dest&uint16(xt.AddrTypeLocal) == 0
 		r.matchUnknown = r.matchUnknown || !plain
 	case *xt.Tcp:

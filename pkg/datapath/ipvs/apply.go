@@ -132,7 +132,7 @@ func explainError(c Change, err error) error {
 	case errno == unix.EAFNOSUPPORT:
 		return fmt.Errorf("the kernel's IPVS does not support %s (CONFIG_IP_VS_IPV6): %w",
 			familyName(c.Frontend.Addr), err)
-	case errno == unix.EPROTONOSUPPORT || errno == unix.EFAULT && onService:
+	case errno == unix.EPROTONOSUPPORT, errno == unix.EFAULT && onService:
 		return fmt.Errorf("the kernel's IPVS does not support %s (CONFIG_IP_VS_PROTO_%s): %w",
 			c.Frontend.Proto, c.Frontend.Proto, err)
 	default:

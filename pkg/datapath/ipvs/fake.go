@@ -163,7 +163,7 @@ func (f *Fake) writeBackend(c Change) error {
 	switch {
 	case c.Op == AddBackend && !found:
 		s.Backends = slices.Insert(s.Backends, i, c.Backend)
-	case c.Op == AddBackend || c.Op == EditBackend && found:
+	case c.Op == AddBackend, c.Op == EditBackend && found:
 		s.Backends[i] = c.Backend
 	case c.Op == EditBackend:
 		return unix.ENOENT

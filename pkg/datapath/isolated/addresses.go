@@ -186,7 +186,9 @@ func (k *Kernel) Refresh(bindings []model.Binding, lifetime time.Duration) error
 	}
 	hasIPv4 := slices.ContainsFunc(bindings, func(b model.Binding) bool { return b.Addr.Is4() })
 	hasIPv6 := slices.ContainsFunc(bindings, isIPv6)
-	expired := hasIPv4 && !fenced || hasIPv6 && k.keepalive.expired() || k.vethRebuilt
+	expired4 := hasIPv4 && !fenced
+	expired6 := hasIPv6 && k.keepalive.expired()
+	expired := expired4 || expired6 || k.vethRebuilt
 	if expired || !k.oldVIPsRemoved {
 		if err := k.unbindAllExcept(bindings); err != nil {
 			return err

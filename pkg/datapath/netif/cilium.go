@@ -101,7 +101,8 @@ func (v *ciliumView) misplacedVIPs(addresses []netlink.Addr, names map[int]strin
 		if isHidden(a) && a.Flags&unix.IFA_F_SECONDARY == 0 {
 			lostAnchor[a.LinkIndex] = true
 		}
-		if isHidden(a) != v.mustHide(p.Addr(), a.LinkIndex) || isHidden(a) && lostAnchor[a.LinkIndex] {
+		lacksAnchor := isHidden(a) && lostAnchor[a.LinkIndex]
+		if isHidden(a) != v.mustHide(p.Addr(), a.LinkIndex) || lacksAnchor {
 			misplaced = append(misplaced, model.Binding{Addr: p.Addr(), Interface: names[a.LinkIndex]})
 		}
 	}
@@ -166,7 +167,10 @@ func (k *Kernel) removeIPv4(vips []indexedBinding) map[netip.Addr]error {
 
 // removeCopies removes the copies of IPv4 VIPs, if there are any.
 func (k *Kernel) removeCopies(vips []indexedBinding) map[netip.Addr]error {
-	if view := k.cilium.Load(); len(vips) == 0 || !view.isPresent && !view.hasHidden {
+	if len(vips) == 0 {
+		return nil
+	}
+	if view := k.cilium.Load(); !view.isPresent && !view.hasHidden {
 		return nil
 	}
 	// After an error the copies expire.

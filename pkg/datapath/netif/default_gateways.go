@@ -30,7 +30,8 @@ func (k *Kernel) DefaultGateways() (gateways []model.Gateway, err error) {
 		}
 		routes = slices.DeleteFunc(routes, func(route netlink.Route) bool {
 			p, ok := prefixOf(route.Dst)
-			return ok && p.Bits() > 0 || route.Flags&unix.RTNH_F_DEAD != 0
+			isSpecific := ok && p.Bits() > 0
+			return isSpecific || route.Flags&unix.RTNH_F_DEAD != 0
 		})
 		for _, route := range routes {
 			backup := slices.ContainsFunc(routes, func(r netlink.Route) bool { return r.Priority < route.Priority })

@@ -26,7 +26,8 @@ func (k *Kernel) advertisedNetwork(a netlink.Addr) (netip.Prefix, bool) {
 	}
 	route := routes[0]
 	network, ok := prefixOf(route.Dst)
-	isAdvertised := route.Protocol == unix.RTPROT_RA || route.Protocol == unix.RTPROT_KERNEL && route.Priority != vipNetworkMetric
+	isKernelPrefixRoute := route.Protocol == unix.RTPROT_KERNEL && route.Priority != vipNetworkMetric
+	isAdvertised := route.Protocol == unix.RTPROT_RA || isKernelPrefixRoute
 	isOnLink := route.Gw == nil && route.LinkIndex == a.LinkIndex && network.Bits() > 0
 	return network, ok && isAdvertised && isOnLink
 }

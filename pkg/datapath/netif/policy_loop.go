@@ -163,7 +163,8 @@ func (k *Kernel) checkLoopRoute(pod netip.Addr) error {
 	}
 	link, noLink := k.linkByName(model.LoopOut)
 	routes, noRoute := k.handle.RouteGetWithOptions(pod.AsSlice(), &netlink.RouteGetOptions{Mark: uint32(model.LoopLeaves)})
-	if noLink == nil && noRoute == nil && len(routes) > 0 && routes[0].LinkIndex != link.Attrs().Index {
+	foundBoth := noLink == nil && noRoute == nil && len(routes) > 0
+	if foundBoth && routes[0].LinkIndex != link.Attrs().Index {
 		return fmt.Errorf("another routing rule with priority 0 or 1 matches the packets for device %s. Find it with ip rule or ip "+
 			"-6 rule, and change its priority to a number above %d", model.LoopOut, loopPriority)
 	}

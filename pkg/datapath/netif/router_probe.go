@@ -115,7 +115,9 @@ func routeProbePacket(from, to netip.Addr) (packet, addresses []byte) {
 // about routes and not about firewalls (RFC 792, RFC 4443).
 func isNoRouteICMP(is4 bool, kind, code byte) bool {
 	if is4 {
-		return kind == 11 || kind == 3 && code <= 1
+		const unreachable, timeExceeded = 3, 11
+		return kind == timeExceeded || (kind == unreachable && code <= 1)
 	}
-	return kind == 3 || kind == 1 && code == 0
+	const unreachable, timeExceeded = 1, 3
+	return kind == timeExceeded || (kind == unreachable && code == 0)
 }

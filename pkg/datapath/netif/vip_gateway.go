@@ -157,8 +157,10 @@ func externalLinks(links []netlink.Link, toRouters map[int]bool) map[int]string 
 func otherSubnets(gateway model.GatewayRoute, routes []netlink.Route, outward map[int]string) (subnets []netip.Prefix) {
 	for _, route := range routes {
 		subnet, link := prefixFromNet(route.Dst), outward[route.LinkIndex]
-		connected := route.Table == unix.RT_TABLE_MAIN && route.Gw == nil && route.Via == nil && subnet.Addr().IsGlobalUnicast()
-		if connected && link != "" && link != gateway.Interface && !slices.ContainsFunc(gateway.VIPs, subnet.Contains) {
+		isOnLink := route.Gw == nil && route.Via == nil
+		connected := route.Table == unix.RT_TABLE_MAIN && isOnLink && subnet.Addr().IsGlobalUnicast()
+		onOtherInterface := link != "" && link != gateway.Interface
+		if connected && onOtherInterface && !slices.ContainsFunc(gateway.VIPs, subnet.Contains) {
 			subnets = append(subnets, subnet)
 		}
 	}
@@ -258,7 +260,8 @@ func (k *Kernel) setGatewayRoutes(all, want []netlink.Route) (changed int, err e
 		at := key{route.Table, prefixFromNet(route.Dst)}
 		old := others[at]
 		delete(others, at)
-		if old.Type == route.Type && old.Gw.Equal(route.Gw) && (route.LinkIndex == 0 || old.LinkIndex == route.LinkIndex) {
+		linkMatches := route.LinkIndex == 0 || old.LinkIndex == route.LinkIndex
+		if old.Type == route.Type && old.Gw.Equal(route.Gw) && linkMatches {
 			continue
 		}
 		changed++

@@ -101,7 +101,10 @@ func (k *Kernel) isRelevantRoute(message []byte) bool {
 		return false
 	}
 	table := binary.NativeEndian.Uint32(value)
-	return table >= firstTable && table <= nextHopTable+1 || table == unix.RT_TABLE_MAIN && k.hasGateways.Load()
+	if table == unix.RT_TABLE_MAIN {
+		return k.hasGateways.Load()
+	}
+	return table >= firstTable && table <= nextHopTable+1
 }
 
 // looksLikeOwnChange reports whether a notification is for a change that Fairlead itself makes when it sets up the first

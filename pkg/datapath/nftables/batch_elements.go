@@ -29,6 +29,7 @@ func (b *batch) addElements(kind uint16, elements []setElement) {
 	now := time.Now()
 	for len(elements) > 0 {
 		set := elements[0].setName
+		holdsRanges := b.intervalSets[set] || (b.hasPortRanges && frontendSets[set])
 		var entries []rawElement
 		for ; len(elements) > 0 && elements[0].setName == set; elements = elements[1:] {
 			e := elements[0]
@@ -37,7 +38,7 @@ func (b *batch) addElements(kind uint16, elements []setElement) {
 				continue
 			}
 			entry := rawElement{key: e.key()}
-			if b.intervalSets[set] || b.hasPortRanges && frontendSets[set] {
+			if holdsRanges {
 				entry.endKey = e.endKey()
 			}
 			if kind != unix.NFT_MSG_DELSETELEM {

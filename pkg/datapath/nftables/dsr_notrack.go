@@ -31,8 +31,11 @@ func (t *Table) NATedFrontends(s model.Shared) (map[netip.AddrPort]bool, error) 
 		// The client is a node if it is a tunnel peer, or if it uses the VIP as its source, as the holder's own
 		// processes do.
 		isNode := tunnelPeers[client] || client == f.dst.Addr()
-		if f.proto == unix.IPPROTO_TCP && f.replySrc != f.dst && !found[f.dst] && !isNode &&
-			!slices.ContainsFunc(s.MasqueradedNetworks, func(network netip.Prefix) bool { return network.Contains(client) }) {
+		isNATedTCP := f.proto == unix.IPPROTO_TCP && f.replySrc != f.dst
+		if !isNATedTCP || found[f.dst] || isNode {
+			return false
+		}
+		if !slices.ContainsFunc(s.MasqueradedNetworks, func(network netip.Prefix) bool { return network.Contains(client) }) {
 			found[f.dst] = true
 		}
 		return false // deleteFlows is used only to iterate, so delete nothing

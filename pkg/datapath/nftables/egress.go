@@ -70,7 +70,8 @@ func egressPodsOf(elements []setElement) (pods []netip.Addr) {
 func matchRestartableFlows(pods []netip.Addr) func(flow) bool {
 	isPod := model.SetOf(pods)
 	return func(f flow) bool {
-		established := f.proto == unix.IPPROTO_TCP && f.tcpState != nl.TCP_CONNTRACK_SYN_SENT || f.proto == unix.IPPROTO_SCTP
+		isAnsweredTCP := f.proto == unix.IPPROTO_TCP && f.tcpState != nl.TCP_CONNTRACK_SYN_SENT
+		established := isAnsweredTCP || f.proto == unix.IPPROTO_SCTP
 		return isPod[f.src.Addr()] && f.replySrc.Addr() == f.dst.Addr() && !established
 	}
 }

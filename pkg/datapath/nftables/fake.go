@@ -115,7 +115,8 @@ func (f *Fake) Verify(_ context.Context, want model.NodeState) (bool, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	wanted, err := elementsOf(want)
-	return !f.synced || f.exists && slices.Equal(f.elements, wanted), err
+	intact := f.exists && slices.Equal(f.elements, wanted)
+	return !f.synced || intact, err
 }
 
 // Owned behaves like Table.Owned.

@@ -208,7 +208,8 @@ func extendPortRanges(elements []setElement, vip *model.VIP) []setElement {
 	return slices.DeleteFunc(elements, func(e setElement) bool {
 		return e.backend.IsValid() && slices.ContainsFunc(vip.PortRanges, func(r model.PortRange) bool {
 			first := setElement{setName: e.setName, addr: e.addr, backend: e.backend, proto: protocols[r.Proto], port: r.Port}
-			return e.proto == first.proto && r.Port < e.port && e.port <= r.Last && extended[first]
+			isLaterPort := e.proto == first.proto && r.Port < e.port && e.port <= r.Last
+			return isLaterPort && extended[first]
 		})
 	})
 }

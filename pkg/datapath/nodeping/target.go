@@ -165,7 +165,8 @@ func (s *pathState) pathToCheck() Path {
 // needsCheck reports whether pings alone cannot tell the node's state, and a Check is due.
 func (s *pathState) needsCheck(tick int) bool {
 	lostSpeaker := s.Speaker != SpeakerRuns && tick < s.distrustPingsUntil
-	inDoubt := s.dead || s.isSuspect() || lostSpeaker || s.bootState != notBooted
+	mayBeDead := s.dead || s.isSuspect()
+	inDoubt := mayBeDead || lostSpeaker || s.bootState != notBooted
 	return inDoubt && tick >= max(s.nextCheckTick, s.shutdownDeadline)
 }
 

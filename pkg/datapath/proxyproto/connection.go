@@ -112,7 +112,7 @@ func (c *connection) isCopyDone() bool {
 // hasAllDataFrom reports whether nothing is left to copy from the other side to this socket, because all data up to EOF is
 // written, or this socket's peer has disconnected.
 func (s *peerSocket) hasAllDataFrom(from *peerSocket) bool {
-	return s.disconnected || from.eof && len(s.unsent) == 0
+	return s.disconnected || (from.eof && len(s.unsent) == 0)
 }
 
 // canCloseEarly reports whether the relay can close both sockets now, and leave it to the kernel to deliver the data
@@ -125,7 +125,7 @@ func (c *connection) canCloseEarly() bool {
 
 // isDelivered reports whether a connection that has finished copying can be closed without losing data.
 func (c *connection) isDelivered() bool {
-	return c.canCloseEarly() || c.client.isAllAcked() && c.backend.isAllAcked()
+	return c.canCloseEarly() || (c.client.isAllAcked() && c.backend.isAllAcked())
 }
 
 func (s *peerSocket) isAllAcked() bool {
@@ -135,8 +135,16 @@ func (s *peerSocket) isAllAcked() bool {
 // closesGracefully reports whether this socket is closed with a FIN instead of a reset. That requires that all data was
 // forwarded to its peer, that the other side did not abort, and that none of the peer's own data was lost.
 func (s *peerSocket) closesGracefully(other *peerSocket) bool {
-	lost := other.bytesDiscarded > 0 || other.disconnected && !other.finSent && queuedBytes(other.fd, unix.SIOCOUTQ) > 0
+	lost := other.hasLostData()
 	return s.isCopyDone() && !other.aborted && !lost
+}
+
+// hasLostData reports whether data for this socket's peer was dropped, or is stuck in the socket of a disconnected peer.
+func (s *peerSocket) hasLostData() bool {
+	if s.bytesDiscarded > 0 {
+		return true
+	}
+	return s.disconnected && !s.finSent && queuedBytes(s.fd, unix.SIOCOUTQ) > 0
 }
 
 // sendsToClosedPeer reports whether the client or the backend keeps sending although the other one has disconnected.
@@ -146,7 +154,8 @@ func (c *connection) sendsToClosedPeer() bool {
 
 // forwardFIN sends a FIN on the socket to, once the peer of s has sent a FIN and all its data has been forwarded.
 func (s *peerSocket) forwardFIN(to *peerSocket) {
-	if s.aborted || to.disconnected || to.finSent || !to.hasAllDataFrom(s) {
+	awaitsFIN := !to.disconnected && !to.finSent
+	if s.aborted || !awaitsFIN || !to.hasAllDataFrom(s) {
 		return
 	}
 	if s.hasLongLivedOptions {
@@ -199,7 +208,9 @@ func (s *peerSocket) send(data []byte) int {
 	if err != nil && !errors.Is(err, unix.EAGAIN) {
 		// Record an abort now, because the kernel reports a reset only once, and the next read would look like a FIN.
 		// EPIPE is not an abort: it means that the reset came after a FIN (net/ipv4/tcp_input.c, tcp_reset).
-		s.aborted = s.aborted || !s.eof && !errors.Is(err, unix.EPIPE)
+		if !s.eof && !errors.Is(err, unix.EPIPE) {
+			s.aborted = true
+		}
 		s.markDisconnected()
 	}
 	return n
@@ -217,7 +228,7 @@ func (s *peerSocket) receive(buffer []byte) int {
 		s.markDisconnected()
 	}
 	s.eof = n == 0 && (err == nil || s.aborted)
-	s.readable = n == len(buffer) || n > 0 && s.mustReadUntilEOF
+	s.readable = n == len(buffer) || (n > 0 && s.mustReadUntilEOF)
 	return n
 }
 

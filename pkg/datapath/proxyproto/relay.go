@@ -161,8 +161,11 @@ func (r *Relay) drain(ctx context.Context) {
 			r.closeListeners()
 		}
 		waited := time.Since(began)
-		if r.limiter.openConnections() == 0 &&
-			(replaced || waited > successorTimeout+vipMoveTime || waited > handshakeGrace && r.connectedSpeakers.Load() == 0) {
+		if r.limiter.openConnections() != 0 {
+			continue
+		}
+		noSpeaker := waited > handshakeGrace && r.connectedSpeakers.Load() == 0
+		if replaced || waited > successorTimeout+vipMoveTime || noSpeaker {
 			return
 		}
 	}

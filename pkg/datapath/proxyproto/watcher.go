@@ -52,6 +52,11 @@ type relayConn struct {
 	counts             map[string]Counts
 }
 
+// canTakeOver reports whether the relay answers requests and is not stopping.
+func (c *relayConn) canTakeOver() bool {
+	return c.unansweredRequests <= 1 && c.counts != nil && c.stoppingSince.IsZero()
+}
+
 // NewWatcher returns a Watcher. program must be unique on the host, so that a relay can distinguish a speaker from
 // fairlead-lb. notify is called when the result of Problem changes.
 func NewWatcher(program string, notify func()) *Watcher {
@@ -138,7 +143,7 @@ func (w *Watcher) pollRelays() (needed bool) {
 			continue
 		}
 		hasSuccessor := slices.ContainsFunc(w.relays[:], func(other *relayConn) bool {
-			return other != nil && other != l && other.unansweredRequests <= 1 && other.counts != nil && other.stoppingSince.IsZero()
+			return other != nil && other != l && other.canTakeOver()
 		})
 		req := controlRequest{Sender: w.speakerName, HasSuccessor: hasSuccessor}
 		if !l.servicesSent {

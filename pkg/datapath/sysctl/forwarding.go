@@ -23,7 +23,7 @@ func (s *Sysctls) ForwardingChanges() (found []model.ForwardingChange, err error
 		_, errIPsec := s.read("core/xfrm_acq_expires")
 		change := model.ForwardingChange{IPv6: want == forwarding6, Interfaces: slices.Sorted(maps.Keys(entry.Interfaces)), HasIPsec: errIPsec == nil}
 		for _, name := range change.Interfaces {
-			if entry.Interfaces[name] || !change.IPv6 && files().turnOn("ipv4/conf/"+name+"/forwarding") {
+			if entry.Interfaces[name] || (!change.IPv6 && files().turnOn("ipv4/conf/"+name+"/forwarding")) {
 				change.Routing = append(change.Routing, name)
 			}
 		}

@@ -93,8 +93,9 @@ func (s *Sysctls) saveOriginals(changes map[string]sysctlChange) error {
 // is not restored, even if Fairlead changed it. MayStopForwarding makes an exception.
 func podsMayDependOn(path string) bool {
 	routes, _ := filepath.Match("ipv6/conf/*/accept_ra", path)
-	forwards, _ := filepath.Match("ipv6/conf/*/forwarding", path)
-	return routes || forwards || path == "ipv4/ip_forward" || path == halfClosed.path
+	forwardsIPv6, _ := filepath.Match("ipv6/conf/*/forwarding", path)
+	forwards := forwardsIPv6 || path == "ipv4/ip_forward"
+	return routes || forwards || path == halfClosed.path
 }
 
 // Undo restores the original values of the sysctls that Fairlead has changed. If a sysctl no longer has the value that

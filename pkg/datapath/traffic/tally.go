@@ -52,8 +52,9 @@ func (t *runningTotal) add(mark model.Mark, now ipvs.Counters) bool {
 // counterDelta returns how much the counters have grown between the readings last and now. If any counter fell, the
 // counters were reset in between, so it returns the values of the newer reading unchanged.
 func counterDelta(last, now ipvs.Counters) ipvs.Counters {
-	if now.Connections < last.Connections || now.PacketsIn < last.PacketsIn || now.PacketsOut < last.PacketsOut ||
-		now.BytesIn < last.BytesIn || now.BytesOut < last.BytesOut {
+	packetsFell := now.PacketsIn < last.PacketsIn || now.PacketsOut < last.PacketsOut
+	bytesFell := now.BytesIn < last.BytesIn || now.BytesOut < last.BytesOut
+	if now.Connections < last.Connections || packetsFell || bytesFell {
 		return now
 	}
 	return ipvs.Counters{

@@ -62,7 +62,10 @@ func (s *fragmenter) sync(ctx context.Context) {
 		return
 	}
 	device, err := net.InterfaceByName("ip6tnl0")
-	if err != nil || from == s.threshold && device.Index == s.ifIndex {
+	if err != nil {
+		return
+	}
+	if from == s.threshold && device.Index == s.ifIndex {
 		return
 	}
 	s.stop()
@@ -138,9 +141,13 @@ func (pr *Prober) resendInFragments(datagram []byte) {
 	other := slices.IndexFunc(w.TunnelPeers, func(addr netip.Addr) bool {
 		return addr.Is6() && !slices.Contains(w.cluster.Addresses(pr.config.Node), addr)
 	})
-	if vip == nil || other < 0 || !w.endpoint(true).IsValid() || !slices.ContainsFunc(vip.VirtualServices, func(s model.VirtualService) bool {
+	if vip == nil || other < 0 || !w.endpoint(true).IsValid() {
+		return
+	}
+	isTunneled := slices.ContainsFunc(vip.VirtualServices, func(s model.VirtualService) bool {
 		return vip.ReceivesTunneled(s.Frontend) && s.ByAddress() == vip.LeaderOf(model.Frontend{Addr: vip.Addr, Port: port, Proto: model.UDP})
-	}) {
+	})
+	if !isTunneled {
 		return
 	}
 	for _, fragment := range splitIntoFragments(datagram, rand.Uint32()) {

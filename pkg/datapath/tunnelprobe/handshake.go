@@ -45,7 +45,11 @@ func (l *packetOutcome) record(passed, control bool) {
 // firewall blocks them. made is the number of attempts so far.
 func (h handshakeResult) isWorking(made int) bool {
 	proven := h.synAck.arrived && (h.clientAck.arrived || !h.partnerIsEntry)
-	return proven || !h.synAck.isBlocked() && !h.clientAck.isBlocked() && (!h.failedBefore || made >= maxAttempts/2)
+	if proven {
+		return true
+	}
+	blocked := h.synAck.isBlocked() || h.clientAck.isBlocked()
+	return !blocked && (!h.failedBefore || made >= maxAttempts/2)
 }
 
 // packetToPartner returns a probe packet from the VIP to the partner node. The source port tells the partner what to do with

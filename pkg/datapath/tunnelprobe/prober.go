@@ -90,7 +90,10 @@ type Result struct {
 
 // Probed reports whether the family of an address has a result.
 func (r *Result) Probed(addr netip.Addr) bool {
-	return addr.Is4() && r.Probed4 || addr.Is6() && r.Probed6
+	if addr.Is4() {
+		return r.Probed4
+	}
+	return addr.Is6() && r.Probed6
 }
 
 // Open reports whether tunneled packets reach this node at the given tunnel endpoint: its IP family has been probed,
@@ -186,7 +189,8 @@ func (pr *Prober) probeFamily(ctx context.Context, is6 bool) {
 				f.nextRoundAt = time.Now().Add(idleStartDelay)
 			}
 		}
-		if hasBackends && !f.hadBackends || !time.Now().Before(f.nextRoundAt) {
+		gotFirstBackend := hasBackends && !f.hadBackends
+		if gotFirstBackend || !time.Now().Before(f.nextRoundAt) {
 			pause := idleInterval
 			if endpoint.IsValid() && !pr.runRound(ctx, w, f) {
 				pause = retryInterval

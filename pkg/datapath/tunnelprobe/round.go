@@ -55,7 +55,8 @@ type frontendProbe struct {
 func (p *frontendProbe) mtuTooSmall() bool { return p.Addr.Is6() && p.mtu < minMTU6 }
 
 func (p *frontendProbe) passed() bool {
-	return p.fullSizeStepsPassed == len(probeSteps) && p.replyArrived && !p.mtuTooSmall() && (p.Proto != model.TCP || p.handshake.isWorking(p.attempts))
+	tunnelWorks := p.fullSizeStepsPassed == len(probeSteps) && p.replyArrived && !p.mtuTooSmall()
+	return tunnelWorks && (p.Proto != model.TCP || p.handshake.isWorking(p.attempts))
 }
 
 // isInconclusive reports whether a probe has failed without showing that the tunnel is broken. Attempts are skipped while the
@@ -65,7 +66,8 @@ func (p *frontendProbe) isInconclusive() bool {
 		return false
 	}
 	why, _ := p.firstFailure("")
-	return p.isOutdated || p.attempts < maxAttempts || (why.step == model.StepClientACK && p.handshake.lostACKs < minLostACKs)
+	tooFewLostACKs := why.step == model.StepClientACK && p.handshake.lostACKs < minLostACKs
+	return p.isOutdated || p.attempts < maxAttempts || tooFewLostACKs
 }
 
 // firstFailure returns the first step that the frontend did not pass.
@@ -110,7 +112,8 @@ func (pr *Prober) runRound(ctx context.Context, w *probeInput, f *familyState) (
 		}
 	}
 	pr.measureMTU(w, f, address)
-	if partner == "" || len(probes) == 0 || !pr.IsPartner() || pr.config.Disabled {
+	hasWork := partner != "" && len(probes) > 0
+	if !hasWork || !pr.IsPartner() || pr.config.Disabled {
 		// Nothing can be probed, so the tunnels count as working.
 		f.hasResult = true
 		f.familyFailure = model.TunnelFailure{}
@@ -276,7 +279,10 @@ func (pr *Prober) exchangePackets(
 	}
 	pr.sendMessage(partner, probeMessage{Request: req})
 	got := pr.awaitReply(ctx, partner, req)
-	if got == nil || len(got.Packets) != len(probes) && len(got.Packets) > 0 {
+	if got == nil {
+		return nil
+	}
+	if len(got.Packets) > 0 && len(got.Packets) != len(probes) {
 		return nil
 	}
 	return got

@@ -30,7 +30,9 @@ type Segment struct {
 
 // IsReplyTo reports whether s accepts or refuses the connection that syn opens.
 func (s Segment) IsReplyTo(syn Segment) bool {
-	return s.From == syn.To && s.To == syn.From && s.Flags&ACK != 0 && s.Ack == syn.Seq+1
+	isReverse := s.From == syn.To && s.To == syn.From
+	acknowledgesSYN := s.Flags&ACK != 0 && s.Ack == syn.Seq+1
+	return isReverse && acknowledgesSYN
 }
 
 // Packet returns the segment with its IP header. A SYN without ACK includes the MSS option, because SYN flood filters
