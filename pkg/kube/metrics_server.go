@@ -111,8 +111,14 @@ func (c OpsConfig) metricsHandler() http.Handler {
 // chooses that source for a connection to one of the host's own addresses.
 func isFromThisHost(request *http.Request) bool {
 	client, err := netip.ParseAddrPort(request.RemoteAddr)
+	if err != nil {
+		return false
+	}
+	if client.Addr().IsLoopback() {
+		return true
+	}
 	server, known := request.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
-	return err == nil && (client.Addr().IsLoopback() || known && client.Addr().Unmap() == server.AddrPort().Addr().Unmap())
+	return known && client.Addr().Unmap() == server.AddrPort().Addr().Unmap()
 }
 
 // addresses lists where to listen. The address that the kubelet probes comes first.

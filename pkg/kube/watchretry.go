@@ -103,7 +103,8 @@ func (t repeatTransport) RoundTrip(request *http.Request) (*http.Response, error
 	for range 2 {
 		op, failed := errors.AsType[*net.OpError](err)
 		unreachable := failed && op.Op == "dial"
-		if err == nil || unreachable || !isConnectionError(err) || request.Context().Err() != nil {
+		lostConnection := err != nil && !unreachable && isConnectionError(err)
+		if !lostConnection || request.Context().Err() != nil {
 			break
 		}
 		again := request.Clone(request.Context())
@@ -119,7 +120,8 @@ func isWatch(request *http.Request) bool { return request.URL.Query().Get("watch
 
 // isConnectionError reports whether an error comes from the network and not from the API server.
 func isConnectionError(err error) bool {
-	var op *net.OpError
-	return errors.As(err, &op) || utilnet.IsProbableEOF(err) || utilnet.IsTimeout(err) ||
-		utilnet.IsHTTP2ConnectionLost(err)
+	if _, fromSocket := errors.AsType[*net.OpError](err); fromSocket {
+		return true
+	}
+	return utilnet.IsProbableEOF(err) || utilnet.IsTimeout(err) || utilnet.IsHTTP2ConnectionLost(err)
 }
