@@ -31,7 +31,8 @@ func (v *VIP) PortRange(frontend Frontend) (PortRange, bool) {
 
 // Contains reports whether a frontend is a port of the range.
 func (r PortRange) Contains(frontend Frontend) bool {
-	return r.Addr == frontend.Addr && r.Proto == frontend.Proto && r.Port <= frontend.Port && frontend.Port <= r.Last
+	hasPort := r.Port <= frontend.Port && frontend.Port <= r.Last
+	return r.Addr == frontend.Addr && r.Proto == frontend.Proto && hasPort
 }
 
 // LeaderOf returns the frontend whose IPVS services handle the packets for a port. If the port is part of a port range,

@@ -13,7 +13,8 @@ type VIPProblem struct {
 // ProblemOf returns the problem of a VIP, or "" if the list does not have the VIP.
 func ProblemOf(list []VIPProblem, vip netip.Addr) string {
 	for _, w := range list {
-		if w.VIP == vip || w.VIP.IsUnspecified() && w.VIP.Is4() == vip.Is4() {
+		coversFamily := w.VIP.IsUnspecified() && w.VIP.Is4() == vip.Is4()
+		if w.VIP == vip || coversFamily {
 			return w.Reason
 		}
 	}

@@ -81,7 +81,8 @@ func Of(f *v1alpha1.Frontend) Port {
 
 // At returns the port with the settings of its VIP added.
 func (p Port) At(vip *v1alpha1.VIPSpec) Port {
-	oneAnnouncer := p.settings&Egress != 0 || vip.MaxAnnouncers == 1 && p.settings&Local == 0
+	limitedToOne := vip.MaxAnnouncers == 1 && p.settings&Local == 0
+	oneAnnouncer := p.settings&Egress != 0 || limitedToOne
 	return p.With(Gateway, vip.Gateway != "").With(ECMP, vip.ByBGP() && !oneAnnouncer)
 }
 
@@ -115,7 +116,8 @@ func (p Port) Rules(verdict Verdict) (rules []*Rule) {
 
 func (p Port) meets(rule *Rule) bool {
 	has := p.settings
-	return has&rule.Setting != 0 && has&rule.With != 0 && has&rule.If == rule.If && has&rule.Unless == 0
+	hasPair := has&rule.Setting != 0 && has&rule.With != 0
+	return hasPair && has&rule.If == rule.If && has&rule.Unless == 0
 }
 
 // Explain returns the message that says why a rule applies to the port. If the message has a placeholder, Explain fills

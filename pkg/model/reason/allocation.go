@@ -130,7 +130,8 @@ func (a Allocation) isSafeToRecreate() bool {
 	}
 	isAutomatic := a.RequestedPool == "" && (a.Pool.Spec.AutoAssign == nil || *a.Pool.Spec.AutoAssign)
 	isDown := meta.IsStatusConditionFalse(a.VIP.Status.Conditions, v1alpha1.VIPHeld) && !LacksPeer(a.VIP)
-	return isDown && a.isUnusable() && (isAutomatic || a.RequestedPool == a.Pool.Name)
+	mayUsePool := isAutomatic || a.RequestedPool == a.Pool.Name
+	return isDown && a.isUnusable() && mayUsePool
 }
 
 // HasFreeAddress reports whether a pool can allocate an address of an IP family. The pool may be nil.
