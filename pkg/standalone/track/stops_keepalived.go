@@ -74,7 +74,8 @@ func FindStops(file *lbyaml.HostFile, own []netip.Addr) (stops []Stop) {
 			runsStop, thenFails := findStop(text)
 			if runsStop || keepalived.StopPattern.MatchString(text) {
 				needsScript := func(vip lbyaml.Failover) bool { return !hasCheckOfSameServer(vip, text) }
-				stillWorks := thenFails && moves || !slices.ContainsFunc(vipsOf[command.Place], needsScript)
+				movesVIPs := thenFails && moves
+				stillWorks := movesVIPs || !slices.ContainsFunc(vipsOf[command.Place], needsScript)
 				stops = append(stops, Stop{Script: fmt.Sprintf("%s: %s", command.Place, path), Certain: isCheck && runsStop && !stillWorks})
 			}
 		}
