@@ -15,7 +15,10 @@ const OutsideTable = "fairlead-outside"
 // outsideRuleFiles are the rule files of the host's table. The first blocks access to the addresses of the veth pair that
 // leads to the namespace, so it applies even without VIPs. The second applies only while IPVS still serves a frontend
 // that is switching to the service proxy, and the third only while a frontend has source ranges.
-var outsideRuleFiles = []string{"outside", "outside-handover", "outside-ranges"}
+//
+// The chains handover-* of the second file are unrelated to handover.nft, in which an old holder finishes its
+// connections. Renaming them would make an upgrade replace the table.
+var outsideRuleFiles = []string{"outside", "outside-service-proxy", "outside-ranges"}
 
 // Outside is the table "inet fairlead-outside" on the host of an isolated datapath. It masquerades packets from the
 // datapath's namespace, because the addresses in the namespace are not routable outside the host. It also stops the

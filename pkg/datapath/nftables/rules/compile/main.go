@@ -29,7 +29,7 @@ const version = "v1.0.6"
 // tables lists the .nft files of each table. If several files add rules to one chain, the rules appear in this order.
 var tables = map[string][]string{
 	"fairlead": nftables.AllParts(),
-	"outside":  {"outside", "outside-handover", "outside-ranges"},
+	"outside":  {"outside", "outside-service-proxy", "outside-ranges"},
 }
 
 func main() {
