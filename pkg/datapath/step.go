@@ -140,17 +140,18 @@ func (s *applyStep) requestReapplyAt(at time.Time) {
 
 // Apply does not always program the plan exactly as it is given. These amendments modify its VIPs, in this order:
 //
-//  1. A removed backend stays in IPVS with weight 0 until its clients have been listed, so that they can be told that
-//     their connections have ended. The speaker makes this amendment before it calls Apply
-//     (tickle.Tickler.KeepUntilListed).
-//  2. A VIP that the kernel rejected keeps its current kernel state: excludeRejectedVIPs.
-//  3. IPVS keeps serving a frontend until the service proxy is ready for it: keepIPVSUntilServiceProxyReady.
-//  4. The backends of a released VIP are removed briefly, so that IPVS forgets their connections: removeBackendsToFlush.
-//  5. Backends that are host ports of this node are left out, because IPVS cannot reach them: withoutLocalHostPorts.
-//  6. IPVS changes that exceed the time budget wait for the next Apply: postponeChanges.
-//  7. Some nftables rules stay while IPVS has the old backends: keepRulesOfOldBackends.
+//  1. An old holder that finishes its connections leaves out the backends that it can no longer reach. The speaker makes
+//     this amendment before it calls Apply (handover.Tracker.WithoutUnreachableBackends).
+//  2. A removed backend stays in IPVS with weight 0 until its clients have been listed, so that they can be told that
+//     their connections have ended. The speaker makes this amendment, too (tickle.Tickler.KeepUntilListed).
+//  3. A VIP that the kernel rejected keeps its current kernel state: excludeRejectedVIPs.
+//  4. IPVS keeps serving a frontend until the service proxy is ready for it: keepIPVSUntilServiceProxyReady.
+//  5. The backends of a released VIP are removed briefly, so that IPVS forgets their connections: removeBackendsToFlush.
+//  6. Backends that are host ports of this node are left out, because IPVS cannot reach them: withoutLocalHostPorts.
+//  7. IPVS changes that exceed the time budget wait for the next Apply: postponeChanges.
+//  8. Some nftables rules stay while IPVS has the old backends: keepRulesOfOldBackends.
 //
-// Amendments 5 to 7 depend on what the running Apply finds out, so applyStep.run makes them later than the others. All
+// Amendments 6 to 8 depend on what the running Apply finds out, so applyStep.run makes them later than the others. All
 // other changes to applyStep.want only add facts that were read from the kernel, and do not modify the VIPs.
 
 // planAmendment returns a modified copy of the wanted state, and the time at which Apply must run again even if the plan is
