@@ -76,6 +76,7 @@ func (s *Speaker) syncBFDWithPortUse(peers []Peer, now time.Time) error {
 	if now.Sub(b.checkedAt) < bfdCheckInterval || !slices.ContainsFunc(peers, func(p Peer) bool { return p.BFD }) {
 		return nil
 	}
+
 	b.checkedAt = now
 	if b.checkInUse() {
 		b.lastInUseAt = now
@@ -84,6 +85,7 @@ func (s *Speaker) syncBFDWithPortUse(peers []Peer, now time.Time) error {
 	if taken == b.inUse {
 		return nil
 	}
+
 	b.inUse = taken
 	var failures []error
 	for _, peer := range s.peers {

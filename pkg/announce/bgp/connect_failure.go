@@ -36,6 +36,7 @@ type Explainer func(ConnectFailure) string
 func (s *session) explainConnectError(text string, explain Explainer) string {
 	// The router no longer accepts connections, so its reason for closing the last session is out of date.
 	s.closeReason = ""
+
 	text = strings.TrimSpace(text[strings.LastIndex(text, ": ")+1:])
 	failure := ConnectFailure{Peer: s.peer, LostAt: s.endedAt}
 	switch {
@@ -54,6 +55,7 @@ func (s *session) explainConnectError(text string, explain Explainer) string {
 	default:
 		return text
 	}
+
 	if explain == nil {
 		return string(failure.Error)
 	}

@@ -50,6 +50,7 @@ func (n Node) nextHop(router netip.Addr, is4 bool) netip.Addr {
 	if is4 {
 		own, session = n.IPv4, netip.IPv4Unspecified()
 	}
+
 	linkLocal := router.Is6() && router.IsLinkLocalUnicast()
 	switch i := slices.IndexFunc(near, func(a netip.Addr) bool { return a.Is4() == is4 }); {
 	case router.Is4() == is4 && !linkLocal:
@@ -75,9 +76,11 @@ func (s *Speaker) updateExportPolicy(peers []Peer) (changed bool, err error) {
 		}
 		wanted[peer.Router] = exportSettings{tag, s.node.nextHop(peer.Router, true), s.node.nextHop(peer.Router, false)}
 	}
+
 	if maps.Equal(s.exportSettings, wanted) {
 		return false, nil
 	}
+
 	ctx := context.Background()
 	if err := s.server.SetPolicies(ctx, buildPolicies(wanted)); err != nil {
 		return false, fmt.Errorf("set the next hops for the routers: %w", err)
@@ -92,6 +95,7 @@ func (s *Speaker) updateExportPolicy(peers []Peer) (changed bool, err error) {
 			return false, fmt.Errorf("send new next hops to %s: %w", router, err)
 		}
 	}
+
 	s.exportSettings = wanted
 	return true, nil
 }
@@ -113,17 +117,20 @@ func buildPolicies(exports map[netip.Addr]exportSettings) *api.SetPoliciesReques
 	}
 	accept := &api.Actions{RouteAction: api.RouteAction_ROUTE_ACTION_ACCEPT}
 	reject := &api.Actions{RouteAction: api.RouteAction_ROUTE_ACTION_REJECT}
+
 	var sets []*api.DefinedSet
 	set := func(kind api.DefinedType, item string) *api.MatchSet {
 		sets = append(sets, &api.DefinedSet{DefinedType: kind, Name: item, List: []string{item}})
 		return &api.MatchSet{Type: api.MatchSet_TYPE_ANY, Name: item}
 	}
+
 	// Make routes with a worse (higher) rank less attractive to routers, by prepending the node's AS number to the AS
 	// path rank times. This does not affect iBGP routers, because they receive an empty AS path.
 	for rank := uint32(1); rank <= maxRank; rank++ {
 		add(&api.Conditions{LocalPrefEq: &api.LocalPrefEq{Value: baseLocalPref - rank}},
 			&api.Actions{AsPrepend: &api.AsPrependAction{UseLeftMost: true, Repeat: rank}})
 	}
+
 	for router, e := range exports {
 		to := set(api.DefinedType_DEFINED_TYPE_NEIGHBOR, router.String())
 		tag := set(api.DefinedType_DEFINED_TYPE_EXT_COMMUNITY, fmt.Sprintf("rt:%d:%d", tagASN, e.excludeTag))
@@ -142,6 +149,7 @@ func buildPolicies(exports map[netip.Addr]exportSettings) *api.SetPoliciesReques
 			ExtCommunity: &api.CommunityAction{Type: api.CommunityAction_TYPE_REPLACE},
 		})
 	}
+
 	own := &api.Statement{
 		Name: importPolicy, Actions: accept,
 		Conditions: &api.Conditions{RouteType: api.Conditions_ROUTE_TYPE_LOCAL},

@@ -47,6 +47,7 @@ func (p Peer) bgpSockets() (sockets []string) {
 	const local, remote, state, inode = 1, 2, 3, 9 // column indexes in /proc/net/tcp, see proc_net(5)
 	const established = "01"
 	source := p.localAddress().WithZone("")
+
 	for _, file := range []string{"/proc/net/tcp", "/proc/net/tcp6"} {
 		table, _ := os.ReadFile(file) // /proc/net/tcp6 does not exist if IPv6 is disabled
 		for line := range strings.Lines(string(table)) {
@@ -54,6 +55,7 @@ func (p Peer) bgpSockets() (sockets []string) {
 			if len(fields) <= inode || fields[state] != established {
 				continue
 			}
+
 			from, to := parseSocketAddress(fields[local]), parseSocketAddress(fields[remote])
 			isBGP := from.Port() == bgp.BGP_PORT || to.Port() == cmp.Or(p.Port, bgp.BGP_PORT)
 			if isBGP && from.Addr() == source && to.Addr() == p.Router.WithZone("") {

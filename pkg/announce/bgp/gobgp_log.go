@@ -45,6 +45,7 @@ func (l *logHandler) Handle(_ context.Context, record slog.Record) error {
 		})
 		return found
 	}
+
 	switch {
 	case record.Message == "sync finished" || record.Message == "Set state to UP":
 		l.notify() // the initial routes have been sent, or BFD has come up

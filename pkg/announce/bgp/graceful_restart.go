@@ -29,20 +29,24 @@ const endOfRIBTime = 5 * time.Second
 func (s *Speaker) ShortenRestartTime(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	peers := s.sessions.gracefulRestartPeers()
 	if !slices.ContainsFunc(peers, func(p Peer) bool { return p.Hold < RestartTime }) {
 		return nil
 	}
+
 	routes := slices.Collect(maps.Values(s.routes))
 	if err := s.server.StopBgp(ctx, &api.StopBgpRequest{AllowGracefulRestart: true}); err != nil {
 		return fmt.Errorf("end the sessions: %w", err)
 	}
 	s.clearServerState()
+
 	s.shortRestartTime = true
 	for i := range peers {
 		// Disable BFD, because it would stop when the process exits, possibly before the BGP session does.
 		peers[i].BFD = false
 	}
+
 	for {
 		if err := s.apply(s.node, peers, routes); err != nil {
 			return err

@@ -53,6 +53,7 @@ func (s *Speaker) peerConfig(p Peer) *api.Peer {
 	if s.shortRestartTime {
 		restart = min(restart, p.Hold)
 	}
+
 	peer := &api.Peer{
 		Conf: &api.PeerConf{
 			NeighborAddress: p.Router.String(), PeerAsn: p.ASN, LocalAsn: p.LocalASN,
@@ -71,6 +72,7 @@ func (s *Speaker) peerConfig(p Peer) *api.Peer {
 	if p.Source.IsValid() {
 		peer.Transport.LocalAddress = p.Source.String()
 	}
+
 	if !p.NoRestart {
 		peer.GracefulRestart = &api.GracefulRestart{
 			Enabled: true, RestartTime: uint32(restart / time.Second),
@@ -86,6 +88,7 @@ func (s *Speaker) peerConfig(p Peer) *api.Peer {
 			PrefixLimits: &api.PrefixLimit{Family: familyOf(is4), MaxPrefixes: maxPrefixes},
 		})
 	}
+
 	if p.BFD && !s.bfdPorts.inUse {
 		const interval = 300_000 // µs
 		peer.Bfd = &api.BfdPeerConfig{

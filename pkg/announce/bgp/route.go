@@ -42,6 +42,7 @@ func (s *Speaker) setRoutes(routes []Route, retag bool) error {
 		hasHop4 = hasHop4 || e.nextHop4.IsValid()
 		hasHop6 = hasHop6 || e.nextHop6.IsValid()
 	}
+
 	wanted := make(map[netip.Prefix]Route, len(routes))
 	s.withheldRoutes = map[netip.Addr]error{}
 	var changed, gone []*apiutil.Path
@@ -54,6 +55,7 @@ func (s *Speaker) setRoutes(routes []Route, retag bool) error {
 			s.withheldRoutes[route.VIP] = errNoNextHop
 			continue
 		}
+
 		needsNewTags := retag && route.Only != ""
 		if s.routes[route.prefix()] != route || needsNewTags {
 			path, err := route.toGoBGPPath(s.exportSettings)
@@ -65,6 +67,7 @@ func (s *Speaker) setRoutes(routes []Route, retag bool) error {
 		}
 		wanted[route.prefix()] = route
 	}
+
 	for prefix, route := range s.routes {
 		if _, stays := wanted[prefix]; stays {
 			continue
@@ -73,6 +76,7 @@ func (s *Speaker) setRoutes(routes []Route, retag bool) error {
 			gone = append(gone, path)
 		}
 	}
+
 	// Announce new routes before withdrawing old ones, because a new route may be the replacement of old ones. For
 	// example, the route for a whole subnet (an aggregate) replaces the host routes of the VIPs in it.
 	if len(changed) > 0 {
@@ -85,6 +89,7 @@ func (s *Speaker) setRoutes(routes []Route, retag bool) error {
 			return fmt.Errorf("withdraw %d routes: %w", len(gone), err)
 		}
 	}
+
 	s.routes = wanted
 	if retag || len(changed)+len(gone) > 0 {
 		s.countWantedRoutes()
@@ -123,6 +128,7 @@ func (r Route) toGoBGPPath(exports map[netip.Addr]exportSettings) (*apiutil.Path
 	if err != nil {
 		return nil, fmt.Errorf("announce %s: %w", r.prefix(), err)
 	}
+
 	var next bgp.PathAttributeInterface
 	family := bgp.RF_IPv4_UC
 	if r.VIP.Is4() {
@@ -134,9 +140,11 @@ func (r Route) toGoBGPPath(exports map[netip.Addr]exportSettings) (*apiutil.Path
 	if err != nil {
 		return nil, fmt.Errorf("announce %s: %w", r.prefix(), err)
 	}
+
 	attributes := append(parseCommunities(r.Communities),
 		bgp.NewPathAttributeOrigin(bgp.BGP_ORIGIN_ATTR_TYPE_IGP), next,
 		bgp.NewPathAttributeLocalPref(uint32(baseLocalPref-min(r.Rank, maxRank))))
+
 	var tags []bgp.ExtendedCommunityInterface
 	for router, e := range exports {
 		if !r.IsForRouter(router) {
@@ -146,6 +154,7 @@ func (r Route) toGoBGPPath(exports map[netip.Addr]exportSettings) (*apiutil.Path
 	if tags != nil {
 		attributes = append(attributes, bgp.NewPathAttributeExtendedCommunities(tags))
 	}
+
 	return &apiutil.Path{Family: family, Nlri: nlri, Attrs: attributes}, nil
 }
 
@@ -164,6 +173,7 @@ func parseCommunities(text string) (out []bgp.PathAttributeInterface) {
 			}
 			numbers = append(numbers, uint32(number))
 		}
+
 		switch len(numbers) {
 		case 2:
 			normal = append(normal, numbers[0]<<16|numbers[1]&0xffff)
@@ -171,6 +181,7 @@ func parseCommunities(text string) (out []bgp.PathAttributeInterface) {
 			large = append(large, bgp.NewLargeCommunity(numbers[0], numbers[1], numbers[2]))
 		}
 	}
+
 	if normal != nil {
 		out = append(out, bgp.NewPathAttributeCommunities(normal))
 	}

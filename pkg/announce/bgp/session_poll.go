@@ -57,6 +57,7 @@ func (s *Speaker) pollSessions(now time.Time) error {
 			wantedRoutes: s.wantedRouteCounts[router], exportSettings: s.exportSettings[router], bfdPortsInUse: s.bfdPorts.inUse,
 		}
 	}
+
 	if err := s.server.ListPeer(ctx, &api.ListPeerRequest{EnableAdvertised: true}, func(peer *api.Peer) {
 		for _, family := range peer.GetAfiSafis() {
 			if f, state := all[peer.GetState().GetNeighborAddress()], family.GetState(); f != nil {
@@ -71,6 +72,7 @@ func (s *Speaker) pollSessions(now time.Time) error {
 			f.bfdUp = state.GetSessionState() == api.BfdSessionState_BFD_SESSION_STATE_UP
 		}
 	})
+
 	s.sessions.mu.Lock()
 	defer s.sessions.mu.Unlock()
 	for router, known := range s.sessions.byRouter {
@@ -87,6 +89,7 @@ func (s *session) applyStats(f *sessionStats, now time.Time) {
 	s.Pending = false
 	s.BFDUp = false
 	s.BFDProblem = ""
+
 	if s.Problem != "" {
 		s.Local = s.peer.localAddress()
 		if s.timeAwaitingOpen(now) > openWarnAfter {
@@ -94,6 +97,7 @@ func (s *session) applyStats(f *sessionStats, now time.Time) {
 		}
 		return
 	}
+
 	extended := f.exportSettings.nextHop4.IsUnspecified() && s.Router.Is6()
 	carries := func(is4 bool) bool {
 		hop := f.exportSettings.nextHop(is4)
@@ -102,6 +106,7 @@ func (s *session) applyStats(f *sessionStats, now time.Time) {
 		}
 		return hop.IsValid() && s.capabilities.acceptsFamily(is4)
 	}
+
 	s.NoIPv4 = !carries(true)
 	s.NoIPv6 = !carries(false)
 	lacksHop4 := s.NoIPv4 && s.capabilities.ipv4
@@ -113,6 +118,7 @@ func (s *session) applyStats(f *sessionStats, now time.Time) {
 			s.Pending = true
 		}
 	}
+
 	switch {
 	case !s.peer.BFD:
 	case f.bfdPortsInUse:

@@ -133,6 +133,7 @@ func (s *sessionTracker) recordState(peer apiutil.Peer, at time.Time) {
 	if known == nil {
 		return
 	}
+
 	wasUp := known.Problem == ""
 	switch {
 	case state.SessionState == bgp.BGP_FSM_ESTABLISHED:
@@ -162,6 +163,7 @@ func (s *sessionTracker) recordState(peer apiutil.Peer, at time.Time) {
 	default:
 		return
 	}
+
 	s.notify()
 }
 

@@ -83,11 +83,13 @@ func (s *Speaker) apply(node Node, peers []Peer, routes []Route) error {
 	if len(peers) == 0 {
 		return nil
 	}
+
 	if s.server == nil {
 		if err := s.startServer(node, peers[0].LocalASN); err != nil {
 			return err
 		}
 	}
+
 	s.node = node
 	s.sessions.setExplainer(node.Explain)
 	s.findDuplicateRouters(peers)
@@ -95,10 +97,12 @@ func (s *Speaker) apply(node Node, peers []Peer, routes []Route) error {
 	for _, peer := range peers {
 		wanted[peer.Router] = peer
 	}
+
 	changed, err := s.updateExportPolicy(peers)
 	if err != nil {
 		return err
 	}
+
 	// Set the routes before the peers, so that a new session starts with all routes. Otherwise a router that kept the
 	// previous process's routes through graceful restart would drop those that are still missing.
 	now := time.Now()
@@ -111,6 +115,7 @@ func (s *Speaker) startServer(node Node, asn uint32) error {
 	ctx := context.Background()
 	s.server = server.NewBgpServer(server.LoggerOption(s.sessions.logger(), nil))
 	go s.server.Serve()
+
 	err := s.server.StartBgp(ctx, &api.StartBgpRequest{
 		Global: &api.Global{Asn: asn, RouterId: node.ID.String(), ListenPort: -1},
 	})
@@ -126,6 +131,7 @@ func (s *Speaker) startServer(node Node, asn uint32) error {
 		s.clearServerState()
 		return fmt.Errorf("start BGP: %w", err)
 	}
+
 	s.peers = map[netip.Addr]Peer{}
 	return nil
 }
@@ -145,12 +151,14 @@ func (s *Speaker) clearServerState() {
 func (s *Speaker) setPeers(wanted map[netip.Addr]Peer, now time.Time) error {
 	s.sessions.retainOnly(slices.Collect(maps.Keys(wanted)))
 	var failures []error
+
 	for router, peer := range s.peers {
 		_, duplicate := s.duplicatePeers[peer]
 		stays := wanted[router] == peer && !duplicate
 		if stays && !s.sessions.needsRestart(router, now) {
 			continue
 		}
+
 		if err := s.server.DeletePeer(context.Background(),
 			&api.DeletePeerRequest{Address: router.String()}); err != nil {
 			failures = append(failures, fmt.Errorf("end the session with %s: %w", router, err))
@@ -161,10 +169,12 @@ func (s *Speaker) setPeers(wanted map[netip.Addr]Peer, now time.Time) error {
 			s.sessions.forget(router)
 		}
 	}
+
 	for router, peer := range wanted {
 		if _, there := s.peers[router]; there {
 			continue
 		}
+
 		s.sessions.recordOpening(peer)
 		if first, duplicate := s.duplicatePeers[peer]; duplicate {
 			s.sessions.recordFailure(router, func(*session) string { return duplicatePeerProblem(first) })
@@ -173,6 +183,7 @@ func (s *Speaker) setPeers(wanted map[netip.Addr]Peer, now time.Time) error {
 		if s.checkForeignSession(peer, now) {
 			continue
 		}
+
 		if err := s.server.AddPeer(context.Background(),
 			&api.AddPeerRequest{Peer: s.peerConfig(peer)}); err != nil {
 			s.sessions.recordFailure(router, func(*session) string {

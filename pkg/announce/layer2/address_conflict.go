@@ -183,10 +183,12 @@ func parseSender(frame []byte) (mac macAddr, probing bool) {
 	if isARP(frame) {
 		return macAddr(frame[atARPSenderHW:]), isProbe(frame)
 	}
+
 	mac = macAddr(frame[len(broadcast):])
 	if isProbe(frame) {
 		return mac, true
 	}
+
 	message, err := ndp.ParseMessage(frame[atICMP:])
 	na, ok := message.(*ndp.NeighborAdvertisement)
 	if err != nil || !ok {
@@ -211,12 +213,14 @@ const claimReportInterval, probeReportInterval = time.Second, 500 * time.Millise
 func (a *Announcer) processClaims() {
 	now := time.Now()
 	a.readPendingFrames(now)
+
 	maps.DeleteFunc(a.claimReportedAt, func(key claimKey, at time.Time) bool {
 		if key.isProbe {
 			return now.Sub(at) >= probeReportInterval
 		}
 		return now.Sub(at) >= claimReportInterval
 	})
+
 	pending := a.claimMonitor.takePendingClaims()
 	maps.DeleteFunc(pending, func(key claimKey, _ time.Time) bool { return a.ignoresMAC(key.mac.String()) })
 	a.dispatchClaims(pending)
@@ -226,6 +230,7 @@ func (a *Announcer) processClaims() {
 			a.onClaim(key.toAddressClaim(at))
 		}
 	}
+
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.finishSessions(now)
@@ -249,16 +254,19 @@ func (a *Announcer) dispatchClaims(pending map[claimKey]time.Time) {
 	if len(pending) == 0 {
 		return
 	}
+
 	foreign := map[macAddr]bool{}
 	// Call isForeignMAC before locking a.mu, because the callback takes the speaker's locks.
 	for key := range pending {
 		foreign[key.mac] = a.isForeignMAC(key.mac.String())
 	}
+
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	maps.DeleteFunc(pending, func(key claimKey, _ time.Time) bool {
 		return a.transport.isOwnMAC(key.mac)
 	})
+
 	for key, at := range pending {
 		isOurs := a.schedule.entries[key.binding] != nil
 		for _, s := range a.probeSessions {
@@ -267,6 +275,7 @@ func (a *Announcer) dispatchClaims(pending map[claimKey]time.Time) {
 			}
 			s.recordClaim(key, at, foreign[key.mac])
 		}
+
 		asksForOurs := isOurs && key.isProbe && key.binding.Addr.Is4()
 		if asksForOurs && a.answersProbes != nil && a.answersProbes(key.binding.Addr) {
 			_ = a.transport.answerProbe(key.binding, key.mac, a.mayAnnounce) // on an error, the other host repeats its probe

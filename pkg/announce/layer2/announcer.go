@@ -106,6 +106,7 @@ func New(cfg Config) *Announcer {
 		failingBindings: map[model.Binding]bool{},
 	}
 	a.claimMonitor = newClaimMonitor(a.wakeUp)
+
 	if a.transport == nil {
 		a.transport = newSocketTransport(a.claimMonitor)
 	}
@@ -273,6 +274,7 @@ func (a *Announcer) sendDuePackets(ctx context.Context) (next time.Time, schedul
 func (a *Announcer) sendNextPacket(checked map[string]error, until time.Time) (next time.Time, more bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	now := time.Now()
 	if now.After(until) && !a.schedule.nextDueTime().Equal(dueFirst) {
 		return a.nextDueTime(), false
@@ -284,13 +286,16 @@ func (a *Announcer) sendNextPacket(checked map[string]error, until time.Time) (n
 		}
 		return a.nextDueTime(), false
 	}
+
 	if a.postponesRefresh != nil && a.postponesRefresh() && a.schedule.postponeRefresh(b, now) {
 		return time.Time{}, true
 	}
+
 	changed, err := a.ensureSocket(b.Interface, now, checked)
 	if changed {
 		return time.Time{}, true // all bindings of this interface have become due
 	}
+
 	sent := false
 	if err == nil {
 		sent, err = a.transport.send(b, a.schedule.nextARPForm(b), a.mayAnnounce)

@@ -20,6 +20,7 @@ func interfaceByName(name string) (*net.Interface, error) {
 		return nil, err
 	}
 	defer func() { _ = conn.Close() }()
+
 	byName, err := netlink.MarshalAttributes([]netlink.Attribute{{Type: unix.IFLA_IFNAME, Data: nlenc.Bytes(name)}})
 	if err != nil {
 		return nil, err
@@ -34,6 +35,7 @@ func interfaceByName(name string) (*net.Interface, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if len(answers) != 1 || len(answers[0].Data) < unix.SizeofIfInfomsg {
 		return nil, errors.New("the kernel did not describe the interface")
 	}
@@ -50,6 +52,7 @@ func parseInterface(name string, message []byte) (*net.Interface, error) {
 	if flags&unix.IFF_RUNNING != 0 {
 		ifi.Flags |= net.FlagRunning
 	}
+
 	attributes, err := netlink.NewAttributeDecoder(message[unix.SizeofIfInfomsg:])
 	if err != nil {
 		return nil, err

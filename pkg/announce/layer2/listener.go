@@ -49,6 +49,7 @@ func (p *socketTransport) ensureListener(
 		return current, nil
 	}
 	current.close()
+
 	program, err := bpf.Assemble(filter)
 	if err != nil {
 		return nil, err
@@ -58,6 +59,7 @@ func (p *socketTransport) ensureListener(
 	if err != nil {
 		return nil, err
 	}
+
 	l := &listener{conn: conn, multicastGroups: map[netip.Addr]bool{}}
 	p.readers.Go(func() { l.readLoop(name, p.monitor) })
 	return l, nil

@@ -82,6 +82,7 @@ func (p *socketTransport) ensureSocket(name string) (changed bool, err error) {
 		}
 		return false, fmt.Errorf("announce on %s: %w", name, err)
 	}
+
 	isOpen := existed && s.conn != nil
 	if isOpen && s.ifIndex == ifi.Index && bytes.Equal(s.mac, ifi.HardwareAddr) {
 		s.isIPv6Router = isIPv6Router(name)
@@ -90,6 +91,7 @@ func (p *socketTransport) ensureSocket(name string) (changed bool, err error) {
 	if existed {
 		s.close()
 	}
+
 	// With protocol 0 the socket receives nothing.
 	conn, err := packet.Listen(ifi, packet.Raw, 0, nil)
 	if err != nil {
@@ -101,6 +103,7 @@ func (p *socketTransport) ensureSocket(name string) (changed bool, err error) {
 			errors.Join(fmt.Errorf("announce on %s: set the send timeout: %w", name, err),
 				conn.Close())
 	}
+
 	p.sockets[name] = &interfaceSocket{
 		conn: conn, ifIndex: ifi.Index, mac: ifi.HardwareAddr, isIPv6Router: isIPv6Router(name),
 	}
@@ -149,6 +152,7 @@ func (p *socketTransport) sendQuery(q addressQuery) error {
 	if err := p.listenForAddress(s, b); err != nil {
 		return err
 	}
+
 	if q.fromOwnIP {
 		s.readAddresses()
 	}
@@ -156,6 +160,7 @@ func (p *socketTransport) sendQuery(q addressQuery) error {
 	if err != nil {
 		return err
 	}
+
 	if err := s.write(frame); err != nil {
 		return fmt.Errorf("probe for %s on %s: %w", b.Addr, b.Interface, err)
 	}

@@ -84,6 +84,7 @@ func newProbeSession(bindings []model.Binding, holderOf func(model.Binding) (str
 		bindings: slices.Clone(bindings), targets: make(map[model.Binding]*probeTarget, len(bindings)), nextAt: time.Now(),
 		foundClaims: map[netip.Addr]model.AddressClaim{}, failures: model.Failures{}, done: make(chan struct{}),
 	}
+
 	holders := map[holderKey]*expectedHolder{}
 	for _, b := range bindings {
 		s.targets[b] = &probeTarget{}
@@ -92,6 +93,7 @@ func newProbeSession(bindings []model.Binding, holderOf func(model.Binding) (str
 		if !valid {
 			continue
 		}
+
 		key := holderKey{mac, b.Interface, certain}
 		if holders[key] == nil {
 			holders[key] = &expectedHolder{holderKey: key}
@@ -146,12 +148,14 @@ func (s *probeSession) queryFor(b model.Binding) (q addressQuery, needed bool) {
 		// request from this host's IP address, because a switch with ARP inspection may drop probes.
 		return addressQuery{b, t.unconfirmedMAC, t.unicastsSent%2 == 1}, t.unicastsSent < probeCount-1
 	}
+
 	isRegular := s.round < probeCount
 	h := t.holder
 	if h == nil {
 		isSpared := s.limitProbes && t.wasQueried() && s.bindings[s.round%len(s.bindings)] != b
 		return addressQuery{Binding: b}, isRegular && !isSpared
 	}
+
 	// Until a host answers, each round probes only one of the holder's VIPs as a sample. After an answer, a sample is
 	// not enough, because some of the VIPs may have moved or be unbound, and a standby node would take over every VIP
 	// that is not found. So probe each VIP at least once, even if that needs an extra round
@@ -188,6 +192,7 @@ func (s *probeSession) takeDueQuery(now time.Time) (q addressQuery, due bool) {
 	if s.nextAt.After(now) {
 		return addressQuery{}, false
 	}
+
 	if len(s.unsentQueries) == 0 {
 		s.unsentQueries = s.nextRoundQueries()
 	}
@@ -197,6 +202,7 @@ func (s *probeSession) takeDueQuery(now time.Time) (q addressQuery, due bool) {
 		}
 		return addressQuery{}, false
 	}
+
 	q, s.unsentQueries = s.unsentQueries[0], s.unsentQueries[1:]
 	// A question to a successor is an extra, and does not replace those to the holder.
 	if t := s.targets[q.Binding]; q.unicastMAC == t.unconfirmedMAC || !slices.Contains(t.successors, q.unicastMAC) {
@@ -205,6 +211,7 @@ func (s *probeSession) takeDueQuery(now time.Time) (q addressQuery, due bool) {
 			t.unicastsSent++
 		}
 	}
+
 	if len(s.unsentQueries) == 0 {
 		s.endRound(now)
 	}
@@ -287,12 +294,14 @@ func (s *probeSession) recordClaim(key claimKey, at time.Time, isForeign bool) {
 	if t == nil {
 		return
 	}
+
 	if key.isProbe {
 		if !s.isAddressInUse(key.binding) {
 			s.foundClaims[key.binding.Addr] = key.toAddressClaim(at)
 		}
 		return
 	}
+
 	if s.needsConfirmation(key) {
 		t.unconfirmedMAC = key.mac
 		if t.holder != nil {
@@ -305,6 +314,7 @@ func (s *probeSession) recordClaim(key claimKey, at time.Time, isForeign bool) {
 		}
 		return
 	}
+
 	s.foundClaims[key.binding.Addr] = key.toAddressClaim(at)
 	if h := t.holder; h != nil {
 		h.recordReply(key.mac, t.lastQuery)

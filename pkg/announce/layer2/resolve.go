@@ -26,12 +26,14 @@ func Resolve(index int, sender, target netip.Addr) (net.HardwareAddr, error) {
 		return nil, err
 	}
 	defer func() { _ = conn.Close() }()
+
 	header := []byte{0, unix.ARPHRD_ETHER, 8, 0, 6, 4, 0, byte(arp.OperationRequest)}
 	request := slices.Concat(header, link.HardwareAddr, sender.AsSlice(), make([]byte, 6), target.AsSlice())
 	_, err = conn.WriteTo(request, &packet.Addr{HardwareAddr: bytes.Repeat([]byte{0xff}, 6)})
 	if err == nil {
 		err = conn.SetReadDeadline(time.Now().Add(resolveTimeout))
 	}
+
 	for buffer := make([]byte, 128); err == nil; {
 		var n int
 		var reply arp.Packet

@@ -90,6 +90,7 @@ func listen(ctx context.Context, network string) (net.PacketConn, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if network == "ip4:1" {
 		var filter ipv4.ICMPFilter
 		filter.SetAll(true)
@@ -112,6 +113,7 @@ func (f *Forwarder) forwardErrors(conn net.PacketConn) {
 	limiter := rate.NewLimiter(packetsPerSecond, 5*packetsPerSecond)
 	buffer := make([]byte, 1500)
 	recent, since := map[connection]bool{}, time.Now()
+
 	for {
 		size, source, err := conn.ReadFrom(buffer)
 		if errors.Is(err, net.ErrClosed) {
@@ -120,6 +122,7 @@ func (f *Forwarder) forwardErrors(conn net.PacketConn) {
 		if time.Since(since) > repeatAfter {
 			recent, since = map[connection]bool{}, time.Now()
 		}
+
 		from, isIP := source.(*net.IPAddr)
 		c, ok := quotedConnection(buffer[:size])
 		if err != nil || !isIP || !ok {
@@ -128,6 +131,7 @@ func (f *Forwarder) forwardErrors(conn net.PacketConn) {
 		if recent[c] || limiter.Tokens() < 1 {
 			continue
 		}
+
 		nodes := *f.nodes.Load()
 		if sender, _ := netip.AddrFromSlice(from.IP); nodes.IsNode(sender.Unmap()) {
 			continue // another node forwarded this error, so forwarding it again would loop
