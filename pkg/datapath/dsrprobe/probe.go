@@ -61,6 +61,7 @@ func Probe(ctx context.Context, routes Routes, frontend netip.AddrPort, servers 
 		return slices.Repeat([]model.RealServerProbe{{Skipped: err.Error()}}, len(servers))
 	}
 	defer sockets.close()
+
 	var targets []*serverProbe
 	for i, server := range servers {
 		t := &serverProbe{RealServer: server, result: &results[i]}
@@ -71,6 +72,7 @@ func Probe(ctx context.Context, routes Routes, frontend netip.AddrPort, servers 
 		}
 		targets = append(targets, t)
 	}
+
 	for attempt := 0; attempt < attempts && len(targets) > 0; attempt++ {
 		for _, t := range targets {
 			t.sendSYN(routes, sockets)
@@ -140,6 +142,7 @@ func awaitReplies(sockets *probeSockets, targets []*serverProbe) ([]*serverProbe
 		if err != nil {
 			return targets, fmt.Errorf("wait for replies: %w", err)
 		}
+
 		reply := ippacket.ParseSegment(packet)
 		for _, t := range targets {
 			if t.result.Reply != "" && reply.IsReplyTo(t.syn) {

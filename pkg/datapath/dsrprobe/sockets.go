@@ -36,6 +36,7 @@ func openSockets(is4 bool, token uint16) (*probeSockets, error) {
 		return nil, fmt.Errorf("open a packet socket: %w", err)
 	}
 	s := &probeSockets{is4: is4, packetSocket: os.NewFile(uintptr(fd), "packet socket")}
+
 	header := uint32(ippacket.IPv6HeaderLen)
 	if is4 {
 		header = ippacket.IPv4HeaderLen
@@ -52,6 +53,7 @@ func openSockets(is4 bool, token uint16) (*probeSockets, error) {
 	if err == nil {
 		err = unix.Bind(fd, &unix.SockaddrLinklayer{Protocol: htons(unix.ETH_P_ALL)})
 	}
+
 	if err == nil {
 		s.rawFD, err = s.open(unix.SOCK_RAW|unix.SOCK_NONBLOCK, unix.IPPROTO_RAW)
 	}
@@ -87,6 +89,7 @@ func (s *probeSockets) reservePort() (uint16, error) {
 	if err != nil {
 		return 0, fmt.Errorf("open a TCP socket: %w", err)
 	}
+
 	unspecified := netip.IPv6Unspecified()
 	if s.is4 {
 		unspecified = netip.IPv4Unspecified()
@@ -97,6 +100,7 @@ func (s *probeSockets) reservePort() (uint16, error) {
 	if err != nil {
 		return 0, fmt.Errorf("reserve a TCP port: %w", err)
 	}
+
 	switch bound := bound.(type) {
 	case *unix.SockaddrInet4:
 		return uint16(bound.Port), nil

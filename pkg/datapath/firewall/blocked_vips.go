@@ -32,12 +32,14 @@ func BlockedVIPs(context.Context) (map[netip.Addr]string, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	found := map[netip.Addr]string{}
 	chainsRead := map[byte]int{}
 	for _, chain := range chains {
 		if hasClusterPrefix(chain.table) || hasClusterPrefix(chain.name) || chainsRead[chain.family] >= maxChainsPerFamily {
 			continue
 		}
+
 		chainsRead[chain.family]++
 		name := chain.toDropChain().String()
 		err := eachRule(conn, chain.chainID, func(rule []byte) {

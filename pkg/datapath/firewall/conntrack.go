@@ -19,11 +19,13 @@ func UsesConntrack(ownTable string) (bool, error) {
 	if hasLegacyFilterTable() {
 		return true, nil
 	}
+
 	ruleset, err := Open(ownTable)
 	if err != nil {
 		return true, err
 	}
 	defer ruleset.Close()
+
 	seen := map[chainID]bool{}
 	for _, chain := range ruleset.filterChains {
 		table := chainID{family: chain.family, table: chain.table}
@@ -35,6 +37,7 @@ func UsesConntrack(ownTable string) (bool, error) {
 		if chain.table == "kube-proxy" || strings.HasPrefix(chain.table, nfnetlink.DefaultTable) {
 			continue
 		}
+
 		seen[table] = true
 		uses := false
 		err := eachRule(ruleset.conn, table, func(rule []byte) {

@@ -130,6 +130,7 @@ func DropChains(_ context.Context, hook string) (found []DropChain, err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	for _, chain := range chains {
 		if !chain.isBase || chain.hook != hooks[hook] {
 			continue
@@ -143,6 +144,7 @@ func DropChains(_ context.Context, hook string) (found []DropChain, err error) {
 		if err != nil {
 			return nil, fmt.Errorf("list %s of nftables: %w", d, err)
 		}
+
 		d.rawRules = string(allRules)
 		if chain.policyDrop || dropsAll(nfnetlink.Expressions(lastRule)) {
 			found = append(found, d)

@@ -37,6 +37,7 @@ func (r *Ruleset) AdmitsOnlySYN(syn Packet, later LaterState) (found DropChain, 
 		syn.client = client
 		ack := syn
 		ack.stateAfterSYN = later
+
 		for _, chain := range r.filterChains {
 			if !syn.traverses(chain) || chain.precedesConntrack() {
 				continue

@@ -129,12 +129,14 @@ func (p Packet) headerBytes(base uint64) []packetByte {
 	to := knownBytes(true, p.To.Addr.AsSlice()...)
 	port := p.To.Port
 	portAt := 2
+
 	if p.AnswerOf.IsValid() {
 		to = from
 		from = knownBytes(true, p.AnswerOf.Addr().AsSlice()...)
 		port = p.AnswerOf.Port()
 		portAt = 0
 	}
+
 	switch base {
 	case unix.NFT_PAYLOAD_NETWORK_HEADER:
 		protocolAt, sourceAt := 6, 8

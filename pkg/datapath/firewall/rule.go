@@ -68,6 +68,7 @@ func (r *ruleEvaluator) evaluateRule(rule []nfnetlink.Expression) {
 func (r *ruleEvaluator) evaluateExpression(name string, data []byte) {
 	number := func(kind uint16) uint64 { return nfnetlink.Number(data, kind) }
 	value := func(kind uint16) []byte { return nfnetlink.Attribute(data, kind, unix.NFTA_DATA_VALUE) }
+
 	switch name {
 	case "counter", "log":
 	case "notrack":
@@ -228,10 +229,12 @@ func (r *ruleEvaluator) evaluateLookup(data []byte) {
 	err := r.ruleset.conn.Query(unix.NFT_MSG_GETSET, r.chain.family, 0,
 		func(answer []byte) { size = int(nfnetlink.Number(answer, unix.NFTA_SET_KEY_LEN)) },
 		nfnetlink.StringAttr(unix.NFTA_SET_TABLE, r.chain.table), nfnetlink.StringAttr(unix.NFTA_SET_NAME, set))
+
 	result := nfnetlink.Attribute(data, unix.NFTA_LOOKUP_DREG)
 	if result != nil && nfnetlink.Number(result) == unix.NFT_REG_VERDICT {
 		r.verdict = verdictUnknown // a verdict map: the verdict is unknown until the element has been read
 	}
+
 	inverted := nfnetlink.Number(data, unix.NFTA_LOOKUP_FLAGS)&unix.NFT_LOOKUP_F_INV != 0
 	if err == nil {
 		r.applyCondition(nfnetlink.Number(data, unix.NFTA_LOOKUP_SREG), size, inverted, func(key []byte) bool {
@@ -241,6 +244,7 @@ func (r *ruleEvaluator) evaluateLookup(data []byte) {
 			return element != nil
 		})
 	}
+
 	r.storeRegister(nfnetlink.Number(result), nil)
 	if err != nil {
 		r.mismatch = false
@@ -253,6 +257,7 @@ func (r *ruleEvaluator) matchIptables(name string, revision uint32, data []byte)
 	state, flags := r.packet.stateAndFlags()
 	// info is nil for an unknown match, which the default case handles
 	info, _ := xt.Unmarshal(name, xt.TableFamily(r.packet.family()), revision, data)
+
 	switch info := info.(type) {
 	case *xt.Comment:
 	case *xt.AddrTypeV1:
@@ -272,12 +277,14 @@ func (r *ruleEvaluator) matchIptables(name string, revision uint32, data []byte)
 			r.matchUnknown = true
 			return
 		}
+
 		if state == stateUntracked {
 			state = xtUntracked
 		}
 		if r.packet.sentToRelay {
 			state |= stateDNAT
 		}
+
 		r.mismatch = info.MatchFlags&uint16(xt.ConntrackState) != 0 &&
 			(info.StateMask&state != 0) == (info.InvertFlags&uint16(xt.ConntrackState) != 0)
 		r.matchUnknown = r.matchUnknown || info.MatchFlags&^uint16(xt.ConntrackState|xt.ConntrackStateAlias) != 0

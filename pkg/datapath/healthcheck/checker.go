@@ -101,6 +101,7 @@ func New(config Config) *Checker {
 func (c *Checker) Change(targets map[model.Target]bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	added := false
 	atAddress := map[netip.Addr]time.Duration{}
 	for target, wanted := range targets {
@@ -112,6 +113,7 @@ func (c *Checker) Change(targets map[model.Target]bool) {
 			if target.Check.MustPass {
 				wait = 0
 			}
+
 			state := &targetState{target: target, heapIndex: unqueued,
 				nextCheckAt: time.Now().Add(wait + atAddress[target.Addr.Addr()])}
 			atAddress[target.Addr.Addr()] += startGap
@@ -125,6 +127,7 @@ func (c *Checker) Change(targets map[model.Target]bool) {
 			c.targetsWithResult.set(target, false)
 		}
 	}
+
 	if added {
 		model.Wake(c.wake)
 	}
@@ -175,6 +178,7 @@ func (c *Checker) Run(ctx context.Context) {
 	defer cancel()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
+
 	for {
 		select {
 		case <-ctx.Done():
@@ -182,6 +186,7 @@ func (c *Checker) Run(ctx context.Context) {
 		case <-c.wake:
 		case <-timer.C:
 		}
+
 		c.mu.Lock()
 		for state := c.nextDueTarget(); state != nil; state = c.nextDueTarget() {
 			checking, stop := context.WithTimeout(ctx, state.target.Check.Timeout)
@@ -221,6 +226,7 @@ func (c *Checker) runCheck(ctx context.Context, state *targetState, late time.Du
 	if !canceled && c.config.Observe != nil {
 		c.config.Observe(state.target, late, err)
 	}
+
 	c.mu.Lock()
 	state.cancelCheck()
 	state.cancelCheck = nil
@@ -238,6 +244,7 @@ func (c *Checker) runCheck(ctx context.Context, state *targetState, late time.Du
 			}
 			c.downTargets.set(state.target, state.verdict.Down)
 		}
+
 		state.nextCheckAt = started.Add(withJitter(state.target.Check.Interval))
 		retry := state.target.Check.Retry
 		if retry > 0 && state.consecutiveResults > 0 {
@@ -247,6 +254,7 @@ func (c *Checker) runCheck(ctx context.Context, state *targetState, late time.Du
 		wake = wake || state.heapIndex == 0
 	}
 	c.mu.Unlock()
+
 	if wake {
 		model.Wake(c.wake)
 	}

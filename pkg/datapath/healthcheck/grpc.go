@@ -51,6 +51,7 @@ func checkGRPC(ctx context.Context, target model.Target) error {
 	request.Header.Set("Content-Type", "application/grpc")
 	request.Header.Set("Te", "trailers")
 	request.Header.Set("User-Agent", userAgent)
+
 	transport := transportTo(target)
 	transport.Protocols = new(http.Protocols)
 	transport.Protocols.SetUnencryptedHTTP2(true)
@@ -60,6 +61,7 @@ func checkGRPC(ctx context.Context, target model.Target) error {
 		return err
 	}
 	defer func() { _ = response.Body.Close() }()
+
 	if response.StatusCode != http.StatusOK {
 		return responseError("HTTP " + statusText(response.StatusCode))
 	}
@@ -67,6 +69,7 @@ func checkGRPC(ctx context.Context, target model.Target) error {
 	if err != nil {
 		return err
 	}
+
 	// The gRPC status is normally in the HTTP trailers. If the response has no message, the status is in the headers.
 	code := cmp.Or(response.Trailer.Get("Grpc-Status"), response.Header.Get("Grpc-Status"))
 	if code != "0" {

@@ -43,6 +43,7 @@ func (p *prober) checkHTTP(ctx context.Context, target model.Target) error {
 	if err != nil {
 		return err
 	}
+
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, targetURL(target, check.Path),
 		http.NoBody)
 	if err != nil {
@@ -50,6 +51,7 @@ func (p *prober) checkHTTP(ctx context.Context, target model.Target) error {
 	}
 	request.Header.Set("User-Agent", userAgent)
 	request.Host = check.Host // if empty, the host of the URL is used
+
 	transport := transportTo(target)
 	transport.DisableKeepAlives = true
 	transport.TLSClientConfig = tlsConfig
@@ -60,6 +62,7 @@ func (p *prober) checkHTTP(ctx context.Context, target model.Target) error {
 		return err
 	}
 	defer func() { _ = response.Body.Close() }()
+
 	if !check.Codes.Has(response.StatusCode) {
 		return responseError(statusText(response.StatusCode))
 	}

@@ -116,6 +116,7 @@ func describeFailure(ctx context.Context, target model.Target, operation string,
 	if err == nil {
 		return nil
 	}
+
 	var errno syscall.Errno
 	var timeout net.Error
 	var answer responseError
@@ -148,6 +149,7 @@ func describeTLSFailure(err error) string {
 	var host x509.HostnameError
 	var authority x509.UnknownAuthorityError
 	var invalid x509.CertificateInvalidError
+
 	switch {
 	case errors.As(err, &record):
 		return "tls: " + record.Msg

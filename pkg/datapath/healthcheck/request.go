@@ -39,10 +39,12 @@ type Reply struct {
 func Request(ctx context.Context, target model.Target, padding int) (Reply, error) {
 	ctx, cancel := context.WithTimeout(ctx, target.Check.Timeout)
 	defer cancel()
+
 	if target.Check.Type == model.CheckUDP {
 		reply, err := sendDatagram(ctx, target)
 		return reply, describeFailure(ctx, target, "UDP", err)
 	}
+
 	conn, err := dial(ctx, target)
 	if errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) {
 		return Reply{}, ErrClosed
@@ -51,9 +53,11 @@ func Request(ctx context.Context, target model.Target, padding int) (Reply, erro
 		return Reply{}, describeFailure(ctx, target, "TCP connect", err)
 	}
 	defer func() { _ = conn.Close() }()
+
 	if target.Check.Type == model.CheckTCP {
 		return Reply{}, awaitReset(conn)
 	}
+
 	defer context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })()
 	reply, err := sendGET(conn, target, padding)
 	switch {
@@ -105,6 +109,7 @@ func sendGET(conn net.Conn, target model.Target, padding int) (Reply, error) {
 		config, _ := new(prober).tlsConfig(model.Check{Type: model.CheckHTTPS, Host: target.Check.Host})
 		conn = tls.Client(conn, config)
 	}
+
 	_, err := fmt.Fprintf(conn, "GET %s HTTP/1.1\r\nHost: %s\r\nUser-Agent: fairlead-test\r\nConnection: close\r\nX-Padding: x%s\r\n\r\n",
 		cmp.Or(target.Check.Path, "/"), cmp.Or(target.Check.Host, target.Addr.String()), strings.Repeat("x", padding))
 	var response *http.Response
@@ -119,6 +124,7 @@ func sendGET(conn net.Conn, target model.Target, padding int) (Reply, error) {
 		}
 		return Reply{}, err
 	}
+
 	// Read the body only if its length is known. Otherwise it may be an endless stream.
 	if response.ContentLength > 0 {
 		_, err = io.CopyN(io.Discard, response.Body, min(response.ContentLength, maxSearch))

@@ -100,12 +100,14 @@ func (s *checkLimiter) acquireForWaiting() *targetState {
 			i++
 			continue
 		}
+
 		s.waitingSubnets = append(s.waitingSubnets[:i], s.waitingSubnets[i+1:]...)
 		n.isWaiting = false
 		if len(n.waitingTargets) == 0 {
 			s.removeIfUnused(n)
 			continue
 		}
+
 		state := n.waitingTargets[0]
 		n.waitingTargets = n.waitingTargets[1:]
 		n.running++

@@ -44,6 +44,7 @@ func (s *targetState) recordResult(err error) bool {
 		s.consecutiveResults = 0
 		return false
 	}
+
 	s.consecutiveResults++
 	needed := s.target.Check.Rise
 	if failed {
@@ -52,6 +53,7 @@ func (s *targetState) recordResult(err error) bool {
 	if s.hasResult && s.consecutiveResults < needed {
 		return false
 	}
+
 	s.hasResult = true
 	s.consecutiveResults = 0
 	s.verdict = Verdict{Down: failed}

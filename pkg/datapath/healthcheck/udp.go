@@ -28,6 +28,7 @@ func checkUDP(ctx context.Context, target model.Target) error {
 		return err
 	}
 	defer func() { _ = conn.Close() }()
+
 	if target.Check.Reply == "" {
 		if err := conn.SetReadDeadline(time.Now().Add(udpSilenceTimeout)); err != nil {
 			return err
@@ -36,9 +37,11 @@ func checkUDP(ctx context.Context, target model.Target) error {
 	// When the context ends, interrupt the Read below by setting its deadline to a time in the past.
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetReadDeadline(time.Unix(1, 0)) })
 	defer stop()
+
 	if _, err := conn.Write([]byte(target.Check.Payload)); err != nil {
 		return err
 	}
+
 	var buffer [maxReply]byte
 	n, err := conn.Read(buffer[:])
 	switch {

@@ -29,6 +29,7 @@ func applyAll(changes []Change, apply func(Change) error) (applied int, err erro
 		if c.Frontend == missing && missing.Addr.IsValid() {
 			continue
 		}
+
 		if err := apply(c); err != nil {
 			failures = append(failures, fmt.Errorf("%s: %w", c, err))
 			if c.Op == AddService {
@@ -49,6 +50,7 @@ func (k *Kernel) apply(c Change) error {
 	if err != nil {
 		return err
 	}
+
 	switch c.Op {
 	case AddService, EditService, DeleteService:
 		if err := k.preloadScheduler(c.Scheduler.Name); err != nil {
@@ -119,6 +121,7 @@ func explainError(c Change, err error) error {
 	if !errors.As(err, &errno) {
 		return err
 	}
+
 	onService := c.Op == AddService || c.Op == EditService
 	switch {
 	case errno == unix.ENOENT && onService:

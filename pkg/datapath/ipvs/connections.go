@@ -32,6 +32,7 @@ func (k *Kernel) countConnections(f model.Frontend, count func(*ipvs.Destination
 	if err != nil {
 		return nil, err
 	}
+
 	var destinations []*ipvs.Destination
 	err = k.withHandle(func(h handle) (err error) {
 		destinations, err = h.GetDestinations(service)
@@ -40,6 +41,7 @@ func (k *Kernel) countConnections(f model.Frontend, count func(*ipvs.Destination
 	if err != nil && !errors.Is(err, unix.ESRCH) {
 		return nil, fmt.Errorf("count the connections of IPVS service %s: %w", describeFrontend(f), err)
 	}
+
 	counts := make(map[netip.AddrPort]int, len(destinations))
 	for _, d := range destinations {
 		if addr, ok := netip.AddrFromSlice(d.Address); ok {

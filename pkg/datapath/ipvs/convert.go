@@ -53,6 +53,7 @@ func toService(vs model.VirtualService) (*ipvs.Service, error) {
 	if !f.Addr.IsValid() || f.Addr.Is4In6() || f.Addr.Zone() != "" {
 		return nil, fmt.Errorf("frontend %s has no plain IPv4 or IPv6 address", describeFrontend(f))
 	}
+
 	service := &ipvs.Service{
 		AddressFamily: addressFamily(f.Addr), Netmask: netmask4,
 		Address: f.Addr.AsSlice(), Port: f.Port, Protocol: proto,
@@ -102,6 +103,7 @@ func fromService(s *ipvs.Service) (model.VirtualService, bool) {
 	if !valid || !supported {
 		return model.VirtualService{}, false
 	}
+
 	vs := model.VirtualService{
 		Frontend: frontend,
 		Scheduling: model.Scheduling{Scheduler: model.Scheduler{Name: s.SchedName,

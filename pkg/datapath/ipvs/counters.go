@@ -125,6 +125,7 @@ func (c *Counter) Backends(f model.Frontend) (map[netip.AddrPort]BackendCounters
 		service.AddRtAttr(attrServiceAddress, f.Addr.AsSlice())
 		service.AddRtAttr(attrServicePort, bigEndian(f.Port))
 	}
+
 	all := map[netip.AddrPort]BackendCounters{}
 	err := c.dump(cmdGetDest, service, func(a attributes) {
 		is4 := a.uintValue(attrDestFamily) == unix.AF_INET
@@ -147,6 +148,7 @@ func (c *Counter) dump(command uint8, about *nl.RtAttr, each func(attributes)) e
 	if about != nil {
 		request.AddData(about)
 	}
+
 	err := request.ExecuteIter(unix.NETLINK_GENERIC, 0, func(message []byte) bool {
 		top := parseAttributes(message[min(len(message), nl.SizeofGenlmsg):])
 		if command == cmdGetService {
@@ -156,6 +158,7 @@ func (c *Counter) dump(command uint8, about *nl.RtAttr, each func(attributes)) e
 		}
 		return true
 	})
+
 	if errors.Is(err, nl.ErrDumpInterrupted) {
 		// The services changed during the dump. Callers accept an incomplete result.
 		return nil

@@ -73,6 +73,7 @@ func editVirtualService(changes []Change, want, have model.VirtualService) []Cha
 	if want.Scheduling != have.Scheduling {
 		changes = append(changes, Change{Op: EditService, Frontend: want.Frontend, Scheduling: want.Scheduling})
 	}
+
 	var added, edits, deletes []Change
 	for w, h := range model.Pairs(sortedBackends(want.Backends), sortedBackends(have.Backends),
 		model.Backend.Compare) {
@@ -86,6 +87,7 @@ func editVirtualService(changes []Change, want, have model.VirtualService) []Cha
 			edits = append(edits, Change{Op: EditBackend, Frontend: want.Frontend, Backend: w[0]})
 		}
 	}
+
 	if slots := want.Scheduler.Slots(); slots > 0 && len(have.Backends)+len(added) > slots {
 		// The scheduler's hash table cannot hold the old and the new backends together, so delete first.
 		return slices.Concat(changes, deletes, added, edits)
@@ -99,6 +101,7 @@ func After(have []model.VirtualService, changes []Change) []model.VirtualService
 	if len(changes) == 0 {
 		return have
 	}
+
 	backends := map[netip.AddrPort]model.Backend{}
 	var vs model.VirtualService
 	for _, before := range have {
@@ -107,6 +110,7 @@ func After(have []model.VirtualService, changes []Change) []model.VirtualService
 			backends[b.Addr] = b
 		}
 	}
+
 	for _, c := range changes {
 		switch c.Op {
 		case AddService, EditService:
@@ -119,6 +123,7 @@ func After(have []model.VirtualService, changes []Change) []model.VirtualService
 			delete(backends, c.Backend.Addr)
 		}
 	}
+
 	vs.Backends = slices.SortedFunc(maps.Values(backends), model.Backend.Compare)
 	return []model.VirtualService{vs}
 }

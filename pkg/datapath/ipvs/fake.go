@@ -130,6 +130,7 @@ func (f *Fake) writeVirtualService(c Change) error {
 	if _, err := toService(c.virtualService()); err != nil {
 		return err
 	}
+
 	s, exists := f.virtualServices[c.Frontend]
 	if c.Op == DeleteService {
 		delete(f.virtualServices, c.Frontend)
@@ -141,6 +142,7 @@ func (f *Fake) writeVirtualService(c Change) error {
 	if slices.Contains(f.missingSchedulers, c.Scheduler.Name) {
 		return unix.ENOENT
 	}
+
 	s.Frontend = c.Frontend
 	s.Scheduling = c.Scheduling
 	f.virtualServices[c.Frontend] = s
@@ -158,6 +160,7 @@ func (f *Fake) writeBackend(c Change) error {
 	if !exists {
 		return unix.ESRCH
 	}
+
 	s = cloneService(s)
 	i, found := slices.BinarySearchFunc(s.Backends, c.Backend, model.Backend.Compare)
 	switch {
@@ -173,6 +176,7 @@ func (f *Fake) writeBackend(c Change) error {
 	default:
 		return fmt.Errorf("%s is not a change", c.Op)
 	}
+
 	f.virtualServices[c.Frontend] = s
 	return nil
 }

@@ -105,6 +105,7 @@ func (k *Kernel) Close() {
 func (k *Kernel) withHandle(f func(handle) error) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+
 	if k.closed {
 		return ErrClosed
 	}
@@ -112,6 +113,7 @@ func (k *Kernel) withHandle(f func(handle) error) error {
 		// Fail immediately. A new call would block on the same kernel lock, and tie up another OS thread.
 		return fmt.Errorf("%w: an earlier call is still blocked in the kernel", ErrDeadline)
 	}
+
 	if k.worker == nil {
 		h, err := k.openHandle()
 		if err != nil {
@@ -119,6 +121,7 @@ func (k *Kernel) withHandle(f func(handle) error) error {
 		}
 		k.worker = newHandleWorker(h)
 	}
+
 	err := k.worker.run(k.callTimeout, f)
 	if errors.Is(err, ErrDeadline) {
 		k.timedOutSession = k.worker
@@ -137,6 +140,7 @@ func (k *Kernel) VirtualServices() ([]model.VirtualService, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	virtualServices := make([]model.VirtualService, 0, len(services))
 	for _, service := range services {
 		vs, ok := fromService(service)
@@ -150,6 +154,7 @@ func (k *Kernel) VirtualServices() ([]model.VirtualService, error) {
 		}
 		virtualServices = append(virtualServices, vs)
 	}
+
 	slices.SortFunc(virtualServices, func(a, b model.VirtualService) int { return a.Compare(b.Frontend) })
 	return virtualServices, nil
 }

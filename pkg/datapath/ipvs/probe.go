@@ -72,6 +72,7 @@ func (k *Kernel) tryScheduler(scheduler model.Scheduler) error {
 		AddressFamily: unix.AF_INET, Netmask: netmask4, FWMark: probeMark,
 		SchedName: scheduler.Name, Flags: scheduler.Flags,
 	}
+
 	err := k.withHandle(func(h handle) error {
 		// Ignore EEXIST, which means that an earlier process left the same test service behind.
 		if err := h.NewService(service); err != nil && !errors.Is(err, unix.EEXIST) {
@@ -81,6 +82,7 @@ func (k *Kernel) tryScheduler(scheduler model.Scheduler) error {
 		if err := ignoreMissing(h.DelService(service)); err != nil {
 			return fmt.Errorf("remove a service: %w", err)
 		}
+
 		if errno := unix.Errno(0); readErr != nil && !errors.As(readErr, &errno) {
 			return ErrNoIPVS // the reply was empty, so no IPVS handler got the request
 		}

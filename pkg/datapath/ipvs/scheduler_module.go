@@ -40,11 +40,13 @@ func LoadScheduler(name string) error {
 	if err != nil {
 		return err
 	}
+
 	done := make(chan error, 1)
 	go func() {
 		defer k.Close()
 		done <- k.tryScheduler(model.Scheduler{Name: name})
 	}()
+
 	select {
 	case err = <-done:
 	case <-time.After(loadWithin):

@@ -27,6 +27,7 @@ func (k *Kernel) listBound() ([]model.Binding, error) {
 	if err := k.repairVethPair(); err != nil {
 		return nil, err
 	}
+
 	routed, err := k.hostRoutes()
 	if err != nil {
 		return nil, err
@@ -40,6 +41,7 @@ func (k *Kernel) listBound() ([]model.Binding, error) {
 		return nil, err
 	}
 	bound := combineBindings(routed, local, proxies)
+
 	// Find out whether the IPv6 VIPs have expired. The previous speaker may have extended their lifetime more recently
 	// than this process, and that lifetime cannot be read from the kernel. So check whether the host still has the IPv4
 	// address in the variable Fence, which is always given the same lifetime.
@@ -65,12 +67,14 @@ func combineBindings(routed, local map[netip.Addr]bool, proxies []model.Binding)
 	for _, proxy := range proxies {
 		answered[proxy.Addr]++
 	}
+
 	for _, proxy := range proxies {
 		if !routed[proxy.Addr] || !local[proxy.Addr] || answered[proxy.Addr] > 1 {
 			proxy.Interface = ""
 		}
 		bound = append(bound, proxy)
 	}
+
 	for _, part := range []map[netip.Addr]bool{routed, local} {
 		for addr := range part {
 			if answered[addr] == 0 {
@@ -79,6 +83,7 @@ func combineBindings(routed, local map[netip.Addr]bool, proxies []model.Binding)
 			}
 		}
 	}
+
 	slices.SortFunc(bound, model.Binding.Compare)
 	return slices.Compact(bound)
 }
@@ -131,6 +136,7 @@ func (k *Kernel) bind(b model.Binding) error {
 		}
 		return err
 	}
+
 	lan, err := findLink(k.hostHandle, b.Interface)
 	if err == nil && lan == nil {
 		err = errors.New("the node has no such interface")
@@ -175,6 +181,7 @@ func (k *Kernel) Refresh(bindings []model.Binding, lifetime time.Duration) error
 	if len(bindings) == 0 {
 		return nil
 	}
+
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if err := k.repairVethPair(); err != nil {
@@ -184,6 +191,7 @@ func (k *Kernel) Refresh(bindings []model.Binding, lifetime time.Duration) error
 	if err != nil {
 		return err
 	}
+
 	hasIPv4 := slices.ContainsFunc(bindings, func(b model.Binding) bool { return b.Addr.Is4() })
 	hasIPv6 := slices.ContainsFunc(bindings, isIPv6)
 	expired4 := hasIPv4 && !fenced
@@ -195,6 +203,7 @@ func (k *Kernel) Refresh(bindings []model.Binding, lifetime time.Duration) error
 		}
 		k.oldVIPsRemoved = true
 	}
+
 	failures := []error{k.renewFenceAddress(lifetime)}
 	if hasIPv6 {
 		failures = append(failures, k.keepalive.send(lifetime))

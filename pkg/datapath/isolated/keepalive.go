@@ -30,6 +30,7 @@ func (k *ndpKeepalive) send(lifetime time.Duration) error {
 		}
 		k.conn = conn
 	}
+
 	until := time.Now().Add(time.Duration(seconds) * time.Second)
 	_, err := k.conn.WriteToUDPAddrPort([]byte{0}, netip.AddrPortFrom(KeepaliveAddr, uint16(seconds)))
 	if errors.Is(err, unix.EPERM) {

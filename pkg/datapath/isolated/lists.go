@@ -107,6 +107,7 @@ func (k *Kernel) proxyBindings() ([]model.Binding, error) {
 	if err != nil || len(neighbours) == 0 {
 		return nil, err
 	}
+
 	links, err := dumpWithRetry(k.hostHandle.LinkList)
 	if err != nil {
 		return nil, fmt.Errorf("list the interfaces: %w", err)
@@ -115,6 +116,7 @@ func (k *Kernel) proxyBindings() ([]model.Binding, error) {
 	for _, l := range links {
 		names[l.Attrs().Index] = l.Attrs().Name
 	}
+
 	var bindings []model.Binding
 	for _, n := range neighbours {
 		if addr, ok := netip.AddrFromSlice(n.IP); ok {

@@ -66,6 +66,7 @@ func createNamespace(path string) error {
 	if err := file.Close(); err != nil {
 		return fmt.Errorf("create network namespace %s: %w", path, err)
 	}
+
 	done := make(chan error)
 	go onNewThread(func() {
 		err := unix.Unshare(unix.CLONE_NEWNET)
@@ -124,6 +125,7 @@ func (s *Namespace) startThread() error {
 			}
 		})
 	}()
+
 	if err := <-entered; err != nil {
 		return fmt.Errorf("enter network namespace %s: %w (needs CAP_SYS_ADMIN)", s.path, err)
 	}

@@ -39,6 +39,7 @@ func (k *Kernel) AsymmetricRoutes() (found []AsymmetricRoute, err error) {
 		names[link.Attrs().Index] = link.Attrs().Name
 		bridges[link.Attrs().Index] = link.Type() == "bridge"
 	}
+
 	addresses, err := k.addresses()
 	if err != nil {
 		return nil, err
@@ -48,6 +49,7 @@ func (k *Kernel) AsymmetricRoutes() (found []AsymmetricRoute, err error) {
 		if !ok || bridges[address.LinkIndex] || address.Scope != unix.RT_SCOPE_UNIVERSE {
 			continue
 		}
+
 		client := remoteClient6
 		if network.Addr().Is4() {
 			client = remoteClient4
@@ -57,6 +59,7 @@ func (k *Kernel) AsymmetricRoutes() (found []AsymmetricRoute, err error) {
 		if err != nil && !errors.Is(err, unix.ENETUNREACH) && !errors.Is(err, unix.EHOSTUNREACH) {
 			return nil, fmt.Errorf("ask for the route of answers from %s: %w", address.IP, err)
 		}
+
 		asymmetric := AsymmetricRoute{Network: network, Interface: names[address.LinkIndex]}
 		if len(routes) > 0 {
 			asymmetric.Answers = names[routes[0].LinkIndex]

@@ -88,6 +88,7 @@ func (k *Kernel) resolveInterfaces(bindings []model.Binding) (located []indexedB
 	indices := map[string]int{}
 	missing = map[string]error{}
 	cilium := k.cilium.Load()
+
 	for _, b := range bindings {
 		if missing[b.Interface] != nil {
 			continue
@@ -100,6 +101,7 @@ func (k *Kernel) resolveInterfaces(bindings []model.Binding) (located []indexedB
 			}
 			indices[b.Interface] = link.Attrs().Index
 		}
+
 		vip := indexedBinding{Binding: b, ifIndex: indices[b.Interface]}
 		vip.form = k.wantedFormOf(vip)
 		if cilium.mustHide(b.Addr, vip.ifIndex) {
@@ -121,6 +123,7 @@ func (k *Kernel) Unbind(bindings []model.Binding) map[netip.Addr]error {
 		}
 		return failed
 	}
+
 	located, missing := k.resolveInterfaces(complete)
 	failed := k.writeAddresses(onlyIPv6(located), removeProxyOp)
 	maps.Copy(failed, k.removeForms(located, func(vip indexedBinding) form { return standard | vip.form | k.foundFormsOf(vip.Addr) }))

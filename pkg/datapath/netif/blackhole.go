@@ -27,6 +27,7 @@ func (k *Kernel) Discard(networks []netip.Prefix, interfaces []string) error {
 		// speaker's blackhole rules.
 		local.protocol++
 	}
+
 	want := map[int][]routingRule{}
 	for _, network := range networks {
 		ipFamily := addressFamily(network.Addr())
@@ -34,6 +35,7 @@ func (k *Kernel) Discard(networks []netip.Prefix, interfaces []string) error {
 			want[ipFamily] = append(want[ipFamily], local.withSelector(name, network), blackhole.withSelector(name, network))
 		}
 	}
+
 	ours := func(r routingRule) bool {
 		return r == local.withSelector(r.iif, r.to) || r == blackhole.withSelector(r.iif, r.to)
 	}

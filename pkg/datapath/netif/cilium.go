@@ -134,6 +134,7 @@ func (k *Kernel) addAids(vips []indexedBinding, lifetime time.Duration) map[neti
 	if !k.cilium.Load().isPresent {
 		return failed
 	}
+
 	results := map[indexedBinding]error{}
 	for _, vip := range vips {
 		aid := indexedBinding{Addr: vip.anchor, Interface: vip.Interface, ifIndex: vip.ifIndex, anchor: vip.anchor}

@@ -33,6 +33,7 @@ func (k *Kernel) DefaultGateways() (gateways []model.Gateway, err error) {
 			isSpecific := ok && p.Bits() > 0
 			return isSpecific || route.Flags&unix.RTNH_F_DEAD != 0
 		})
+
 		for _, route := range routes {
 			backup := slices.ContainsFunc(routes, func(r netlink.Route) bool { return r.Priority < route.Priority })
 			for _, hop := range append(route.MultiPath,
@@ -45,6 +46,7 @@ func (k *Kernel) DefaultGateways() (gateways []model.Gateway, err error) {
 			}
 		}
 	}
+
 	slices.SortStableFunc(gateways, func(a, b model.Gateway) int { return a.Addr.Compare(b.Addr) })
 	return gateways, nil
 }

@@ -16,6 +16,7 @@ func (k *Kernel) advertisedNetwork(a netlink.Addr) (netip.Prefix, bool) {
 	if !ok || own.Bits() != 128 || !isLeased {
 		return netip.Prefix{}, false
 	}
+
 	// A node may have thousands of routes, so do not list them to find the subnet's route. Instead, flip the first host
 	// bit of the node's address to get another address in the same /64, and ask the kernel which route matches it.
 	neighbour := own.Addr().As16()
@@ -24,6 +25,7 @@ func (k *Kernel) advertisedNetwork(a netlink.Addr) (netip.Prefix, bool) {
 	if err != nil || len(routes) == 0 {
 		return netip.Prefix{}, false
 	}
+
 	route := routes[0]
 	network, ok := prefixOf(route.Dst)
 	isKernelPrefixRoute := route.Protocol == unix.RTPROT_KERNEL && route.Priority != vipNetworkMetric

@@ -37,6 +37,7 @@ func forwardGuardsOf(changes []model.ForwardingChange, links []netlink.Link) (gu
 			isNetwork := leadsToNetwork(link, links, change.Interfaces)
 			// The kernel creates tunl0 and ip6tnl0 with their modules, long before a network plugin uses them.
 			existed := slices.Contains(change.Interfaces, name) && name != "tunl0" && name != "ip6tnl0"
+
 			if isNetwork || existed {
 				guard.To = append(guard.To, name)
 			}
@@ -49,6 +50,7 @@ func forwardGuardsOf(changes []model.ForwardingChange, links []netlink.Link) (gu
 				guard.Bridges = append(guard.Bridges, name)
 			}
 		}
+
 		guard.Closed, guard.LocalBridges = bridgesThatDockerCloses(links, change.Interfaces)
 		guards = append(guards, guard)
 	}

@@ -31,6 +31,7 @@ func (k *Kernel) SyncHandoverRoutes(keeping []model.Keeping) (changed int, err e
 	if k.RoutedName != DefaultRouted { // the rules belong to a speaker on the same host
 		return 0, nil
 	}
+
 	for _, family := range []int{unix.AF_INET, unix.AF_INET6} {
 		successors := map[int]netip.Addr{}
 		for _, kept := range keeping {
@@ -38,6 +39,7 @@ func (k *Kernel) SyncHandoverRoutes(keeping []model.Keeping) (changed int, err e
 				successors[kept.Slot] = kept.Via
 			}
 		}
+
 		made, failure := k.syncHandoverFamily(family, successors)
 		changed += made
 		err = errors.Join(err, failure)
@@ -58,12 +60,14 @@ func (k *Kernel) syncHandoverFamily(family int, successors map[int]netip.Addr) (
 	if errList != nil && len(successors) == 0 {
 		return 0, nil // a kernel without policy routing has no rules to remove
 	}
+
 	tables := map[int][]netlink.Route{}
 	for _, r := range have {
 		if isHandoverRule(r) {
 			tables[r.table] = nil
 		}
 	}
+
 	var want []routingRule
 	priority := priorityBeforeOthers(have, handoverPriority)
 	for slot, via := range successors {
@@ -78,6 +82,7 @@ func (k *Kernel) syncHandoverFamily(family int, successors map[int]netip.Addr) (
 			routingRule{priority: priority, mark: model.PassedToThisNode, iif: link.Attrs().Name, table: keptTable, protocol: unix.RTPROT_KERNEL},
 			routingRule{priority: priority, mark: model.SuccessorMark(slot), table: firstSuccessorTable + slot, protocol: unix.RTPROT_KERNEL})
 	}
+
 	for table, routes := range tables {
 		made, failure := k.setRoutes(family, table, routes)
 		changed += made

@@ -48,6 +48,7 @@ func (k *Kernel) podRoutes() ([]netip.Prefix, error) {
 	if err != nil || len(names) == 0 {
 		return nil, err
 	}
+
 	links, err := k.links()
 	if err != nil {
 		return nil, err
@@ -56,6 +57,7 @@ func (k *Kernel) podRoutes() ([]netip.Prefix, error) {
 	for _, link := range links {
 		leadsToPods[link.Attrs().Index] = slices.Contains(names, link.Attrs().Name)
 	}
+
 	networks, err := dumpWithRetry(func() (found []netip.Prefix, err error) {
 		err = k.handle.RouteListFilteredIter(netlink.FAMILY_ALL, &netlink.Route{}, 0, func(route netlink.Route) bool {
 			if network, valid := prefixOf(route.Dst); valid && leadsToPods[route.LinkIndex] {

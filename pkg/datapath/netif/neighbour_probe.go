@@ -36,6 +36,7 @@ func (k *Kernel) NeighbourAnswers(ctx context.Context, name string, peers ...net
 	if err != nil || len(hosts) == 0 {
 		return false, err
 	}
+
 	for round := range neighbourProbeRounds {
 		// Start with one host, and probe more in later rounds. Usually the first host answers, and switches rate-limit
 		// the ARP packets of a port.
@@ -45,6 +46,7 @@ func (k *Kernel) NeighbourAnswers(ctx context.Context, name string, peers ...net
 				return false, fmt.Errorf("ask neighbour %s on %s: %w", n.IP, name, err)
 			}
 		}
+
 		if !model.Sleep(ctx, neighbourProbePause<<round/4) {
 			return false, ctx.Err()
 		}
@@ -74,6 +76,7 @@ func (k *Kernel) neighboursToProbe(link netlink.Link, peers []netip.Addr) ([]net
 	if err != nil {
 		return nil, err
 	}
+
 	var first, others []netlink.Neigh
 	for _, gateway := range gateways {
 		if gateway.Interface == link.Attrs().Name {
@@ -83,6 +86,7 @@ func (k *Kernel) neighboursToProbe(link netlink.Link, peers []netip.Addr) ([]net
 	for _, peer := range peers[:min(len(peers), maxProbedNeighbours/2)] {
 		first = append(first, netlink.Neigh{LinkIndex: link.Attrs().Index, IP: peer.AsSlice(), Flags: netlink.NTF_USE})
 	}
+
 	slices.SortFunc(known, func(a, b netlink.Neigh) int { return cmp.Compare(a.Confirmed, b.Confirmed) })
 	const resolved = netlink.NUD_REACHABLE | netlink.NUD_STALE | netlink.NUD_DELAY | netlink.NUD_PROBE
 	for _, n := range known {
@@ -102,6 +106,7 @@ func (k *Kernel) neighboursToProbe(link netlink.Link, peers []netip.Addr) ([]net
 			others = append(others, probe)
 		}
 	}
+
 	first = append(first, others...)
 	return first[:min(len(first), maxProbedNeighbours)], nil
 }

@@ -110,10 +110,12 @@ func (k *Kernel) writeBatch(addresses []indexedBinding, op addressOp, failed map
 		numbers[i] = request.Seq
 		messages[i] = request.Serialize()
 	}
+
 	if err := unix.Sendto(k.batchSocket.GetFd(), slices.Concat(messages...), 0,
 		&unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
 		return fmt.Errorf("send %d addresses to the kernel: %w", len(addresses), err)
 	}
+
 	for {
 		answers, _, err := k.batchSocket.Receive()
 		if err != nil {

@@ -26,6 +26,7 @@ func (k *Kernel) PodLinks() ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	found, bridged := map[int]string{}, map[int]bool{}
 	for _, link := range links {
 		a := link.Attrs()
@@ -36,6 +37,7 @@ func (k *Kernel) PodLinks() ([]string, error) {
 			found[a.Index] = a.Name
 		}
 	}
+
 	for _, a := range addresses {
 		if _, hasNetwork := onLinkSubnet(a); hasNetwork {
 			delete(found, a.LinkIndex)
@@ -46,6 +48,7 @@ func (k *Kernel) PodLinks() ([]string, error) {
 			found[a.Index] = a.Name
 		}
 	}
+
 	return k.linksWithoutGateway(found)
 }
 
@@ -54,6 +57,7 @@ func (k *Kernel) linksWithoutGateway(links map[int]string) (names []string, err 
 	if len(links) == 0 {
 		return nil, nil
 	}
+
 	_, err = dumpWithRetry(func() ([]struct{}, error) {
 		return nil, k.handle.RouteListFilteredIter(netlink.FAMILY_ALL, &netlink.Route{}, netlink.RT_FILTER_TABLE,
 			func(route netlink.Route) bool {
@@ -69,6 +73,7 @@ func (k *Kernel) linksWithoutGateway(links map[int]string) (names []string, err 
 	if err != nil {
 		return nil, fmt.Errorf("list the routes: %w", err)
 	}
+
 	for _, name := range links {
 		names = append(names, name)
 	}

@@ -40,16 +40,19 @@ func (k *Kernel) EnsurePolicyLoop(pods []netip.Addr) (loop model.PolicyLoop, cha
 		changed, err = k.removePolicyLoop()
 		return model.PolicyLoop{}, changed, err
 	}
+
 	changed, err = k.addLoopDevices()
 	if err != nil {
 		return model.PolicyLoop{}, changed, err
 	}
+
 	for _, ipFamily := range []int{unix.AF_INET, unix.AF_INET6} {
 		inFamily := func(pod netip.Addr) bool { return addressFamily(pod) == ipFamily }
 		pods := slices.DeleteFunc(slices.Clone(loop.Pods), func(pod netip.Addr) bool { return !inFamily(pod) })
 		if len(pods) == 0 {
 			continue
 		}
+
 		made, failure := k.addLoopRoutes(ipFamily)
 		if failure == nil {
 			failure = k.checkLoopRoute(slices.MaxFunc(pods, netip.Addr.Compare))
@@ -133,11 +136,13 @@ func (k *Kernel) addLoopRoutes(family int) (changed int, err error) {
 	if family == unix.AF_INET {
 		all = &net.IPNet{IP: net.IPv4zero.To4(), Mask: net.CIDRMask(0, 32)}
 	}
+
 	for _, r := range loopRoutes {
 		link, err := k.linkByName(r.device)
 		if err != nil {
 			return changed, fmt.Errorf("find device %s: %w", r.device, err)
 		}
+
 		err = k.handle.RouteAdd(&netlink.Route{LinkIndex: link.Attrs().Index, Dst: all, Table: r.table})
 		if err == nil {
 			changed++

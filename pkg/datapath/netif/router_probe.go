@@ -34,6 +34,7 @@ func (k *Kernel) LacksRoute(name string, router, from, vip netip.Addr) (bool, er
 	if err != nil {
 		return false, err
 	}
+
 	network := "ip4:1"
 	protocol := uint16(unix.ETH_P_IP)
 	if vip.Is6() {
@@ -41,17 +42,20 @@ func (k *Kernel) LacksRoute(name string, router, from, vip netip.Addr) (bool, er
 		protocol = unix.ETH_P_IPV6
 	}
 	hop.Protocol = binary.NativeEndian.Uint16(binary.BigEndian.AppendUint16(nil, protocol))
+
 	icmp, err := net.ListenIP(network, &net.IPAddr{IP: from.AsSlice()})
 	if err != nil {
 		return false, fmt.Errorf("listen for ICMP: %w", err)
 	}
 	defer func() { _ = icmp.Close() }()
+
 	// The VIP is local on this node, so a routed packet would never leave it. A packet socket bypasses routing.
 	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return false, fmt.Errorf("open a packet socket: %w", err)
 	}
 	defer func() { _ = unix.Close(fd) }()
+
 	packet, addresses := routeProbePacket(from, vip)
 	err = errors.Join(unix.Sendto(fd, packet, 0, hop), icmp.SetReadDeadline(time.Now().Add(probeTimeout)))
 	for buffer := make([]byte, 256); err == nil; {
@@ -62,6 +66,7 @@ func (k *Kernel) LacksRoute(name string, router, from, vip netip.Addr) (bool, er
 			return true, nil
 		}
 	}
+
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		return false, nil
 	}
@@ -91,6 +96,7 @@ func (k *Kernel) neighbourAddress(name string, addr netip.Addr) (*unix.SockaddrL
 	if err != nil {
 		return nil, err
 	}
+
 	i := slices.IndexFunc(all, func(n netlink.Neigh) bool { return n.IP.Equal(addr.AsSlice()) })
 	switch {
 	case i >= 0 && len(all[i].HardwareAddr) > 0:
@@ -99,6 +105,7 @@ func (k *Kernel) neighbourAddress(name string, addr netip.Addr) (*unix.SockaddrL
 	default:
 		return nil, fmt.Errorf("%s is %w on %s", addr, errNoNeighbour, name)
 	}
+
 	hop := &unix.SockaddrLinklayer{Ifindex: link.Attrs().Index}
 	hop.Halen = uint8(copy(hop.Addr[:], all[i].HardwareAddr))
 	return hop, nil

@@ -30,6 +30,7 @@ func (k *Kernel) SyncRoutesToHolders(vips []model.Binding) (changed int, err err
 				names = append(names, vip.Interface)
 			}
 		}
+
 		made, failure := k.setRoutingTable(ipFamily, k.holderRoutesTable(), holderRoutesPriority, names, routes)
 		changed += made
 		err = errors.Join(err, failure)

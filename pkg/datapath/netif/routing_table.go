@@ -36,12 +36,14 @@ func (k *Kernel) setRoutes(family, table int, routes []netlink.Route) (changed i
 		}
 		return 0, fmt.Errorf("list routing table %d: %w", table, err)
 	}
+
 	others := map[string]netlink.Route{}
 	for _, route := range have {
 		if route.CacheInfo == nil || route.CacheInfo.Expires == 0 {
 			others[route.Dst.String()] = route
 		}
 	}
+
 	for _, route := range routes {
 		route.Table = table
 		route.Protocol = unix.RTPROT_KERNEL
@@ -55,6 +57,7 @@ func (k *Kernel) setRoutes(family, table int, routes []netlink.Route) (changed i
 			err = errors.Join(err, fmt.Errorf("add %s to routing table %d: %w", route.Dst, table, failure))
 		}
 	}
+
 	for _, route := range others {
 		changed++
 		// Clear status flags such as linkdown, which the kernel reports but rejects in a request.

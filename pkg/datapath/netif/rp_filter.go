@@ -43,6 +43,7 @@ func watchRPFiltersOnce(ctx context.Context, notify func()) {
 		stop()
 		_ = conn.Close()
 	}()
+
 	for {
 		messages, err := conn.Receive()
 		if err != nil {

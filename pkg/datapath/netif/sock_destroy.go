@@ -39,6 +39,7 @@ func DestroySockets(match func(model.Socket) bool) (destroyed int, err error) {
 		} else if err != nil {
 			return destroyed, fmt.Errorf("list the TCP sockets: %w", err)
 		}
+
 		for _, id := range ids {
 			_, err := diagRequest(nl.SOCK_DESTROY, unix.NLM_F_ACK, family, id).Execute(unix.NETLINK_SOCK_DIAG, 0)
 			switch {
@@ -54,6 +55,7 @@ func DestroySockets(match func(model.Socket) bool) (destroyed int, err error) {
 			}
 		}
 	}
+
 	if destroyed == 0 && refusal != nil {
 		return 0, fmt.Errorf("destroy a TCP socket: %w", refusal)
 	}

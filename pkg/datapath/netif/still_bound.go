@@ -22,6 +22,7 @@ func (k *Kernel) StillBound(vips []model.Binding) bool {
 	if last == nil || !k.isWatching.Load() || last.changeCount != k.changeCount.Load() {
 		return false
 	}
+
 	isMissing := func(vip model.Binding) bool {
 		_, found := slices.BinarySearchFunc(last.bindings, vip, model.Binding.Compare)
 		return !found
@@ -29,10 +30,12 @@ func (k *Kernel) StillBound(vips []model.Binding) bool {
 	if slices.ContainsFunc(vips, isMissing) {
 		return false
 	}
+
 	needsProxy := func(vip model.Binding) bool { return vip.Addr.Is6() || k.IsUnbound(vip.Addr) }
 	if !slices.ContainsFunc(vips, needsProxy) {
 		return true
 	}
+
 	// Proxy entries must be listed each time, because the kernel does not send notifications about them.
 	if _, err := k.listProxies(last.interfaceNames); err != nil {
 		return false

@@ -34,6 +34,7 @@ func (k *Kernel) ConfigureDecap(vips, endpoints []netip.Addr) (changed int, err 
 		} else {
 			firstEndpoint = endpoints[0]
 		}
+
 		made, err := k.configureDecapFamily(is4, vips)
 		changed += made
 		if err != nil {
@@ -49,6 +50,7 @@ func (k *Kernel) configureDecapFamily(is4 bool, vips []netip.Addr) (changed int,
 		name = "ip6tnl0"
 		family = netlink.FAMILY_V6
 	}
+
 	var from []string
 	var routes []netlink.Route
 	if len(vips) > 0 {
@@ -61,6 +63,7 @@ func (k *Kernel) configureDecapFamily(is4 bool, vips []netip.Addr) (changed int,
 	for _, vip := range vips {
 		routes = append(routes, hostRoute(vip, loopback, unix.RT_SCOPE_HOST, unix.RTN_LOCAL))
 	}
+
 	made, err := k.setRoutingTable(family, decapTable, decapPriority, from, routes)
 	return changed + made, err
 }

@@ -66,6 +66,7 @@ func (k *Kernel) syncGatewayFamily(ipFamily int, gateways []model.GatewayRoute, 
 		// routing.
 		return 0, nil
 	}
+
 	routes, errRoutes := dumpWithRetry(func() ([]netlink.Route, error) {
 		return k.handle.RouteListFiltered(ipFamily, &netlink.Route{Table: unix.RT_TABLE_UNSPEC}, netlink.RT_FILTER_TABLE)
 	})
@@ -76,6 +77,7 @@ func (k *Kernel) syncGatewayFamily(ipFamily int, gateways []model.GatewayRoute, 
 	if err != nil {
 		return 0, err
 	}
+
 	replaced, toRouters := routesToOtherRouters(routes, cluster)
 	outward := externalLinks(links, toRouters)
 	var wantRoutes []netlink.Route
@@ -87,6 +89,7 @@ func (k *Kernel) syncGatewayFamily(ipFamily int, gateways []model.GatewayRoute, 
 		}
 		wantRules = append(wantRules, k.gatewayRules(gateway, slices.Concat(replaced, otherSubnets(gateway, routes, outward)))...)
 	}
+
 	changed, err = k.setGatewayRoutes(routes, wantRoutes)
 	made, failure := k.syncRules(ipFamily, rules, wantRules, ours)
 	return changed + made, errors.Join(err, failure)
@@ -116,6 +119,7 @@ func routesToOtherRouters(routes []netlink.Route, cluster []netip.Prefix) (netwo
 		return valid && flags&unix.RTNH_F_ONLINK == 0 &&
 			!slices.ContainsFunc(cluster, func(network netip.Prefix) bool { return network.Contains(addr.Unmap()) })
 	}
+
 	for _, route := range routes {
 		network := prefixFromNet(route.Dst)
 		viaRouter := leadsOutside(route.Gw, route.Flags) ||
@@ -128,6 +132,7 @@ func routesToOtherRouters(routes []netlink.Route, cluster []netip.Prefix) (netwo
 			networks = append(networks, network)
 		}
 	}
+
 	slices.SortFunc(networks, func(a, b netip.Prefix) int { return cmp.Or(cmp.Compare(a.Bits(), b.Bits()), a.Compare(b)) })
 	networks = slices.Compact(networks)
 	return append([]netip.Prefix{{}}, networks[:min(len(networks), maxReplacedRoutes)]...), links
@@ -199,6 +204,7 @@ func gatewayRoutes(gateway model.GatewayRoute, link int, cluster []netip.Prefix)
 		routes = append(routes,
 			netlink.Route{Dst: netFromPrefix(gateway.Network), LinkIndex: link, Scope: unix.RT_SCOPE_LINK, Type: unix.RTN_UNICAST})
 	}
+
 	for _, network := range cluster {
 		// Do not add a throw route for cluster addresses in the gateway's subnet. If this node does not have an address
 		// in that subnet, the main table has no route to the other nodes there.
@@ -206,6 +212,7 @@ func gatewayRoutes(gateway model.GatewayRoute, link int, cluster []netip.Prefix)
 			routes = append(routes, netlink.Route{Dst: netFromPrefix(network), Type: unix.RTN_THROW})
 		}
 	}
+
 	for i := range routes {
 		routes[i].Table = firstGatewayTable + gateway.Slot
 		routes[i].Protocol = unix.RTPROT_KERNEL // systemd-networkd removes foreign routes with any other protocol
@@ -219,6 +226,7 @@ func (k *Kernel) gatewayRules(gateway model.GatewayRoute, replaced []netip.Prefi
 	// Packets that arrive from the gateway carry a firewall mark only so that they pass the reverse path filter. The
 	// mark must not change where they go, so the first rule routes them by the main table.
 	rules := []routingRule{{priority: first, mark: gateway.InboundMark(), iif: gateway.Interface, table: unix.RT_TABLE_MAIN, protocol: unix.RTPROT_KERNEL}}
+
 	selectors := []routingRule{{mark: gateway.OutboundMark()}, {mark: gateway.InboundMark()}}
 	var vips []netip.Prefix
 	for _, vip := range gateway.VIPs {
@@ -227,6 +235,7 @@ func (k *Kernel) gatewayRules(gateway model.GatewayRoute, replaced []netip.Prefi
 	for _, network := range model.Merge(vips, gateway.Addr.Is4()) {
 		selectors = append(selectors, routingRule{from: network})
 	}
+
 	for _, network := range replaced {
 		bits := max(network.Bits(), 0)
 		for _, r := range selectors {
@@ -247,6 +256,7 @@ func (k *Kernel) setGatewayRoutes(all, want []netlink.Route) (changed int, err e
 		table int
 		to    netip.Prefix
 	}
+
 	first := firstGatewayTable + k.FirstGatewaySlot()
 	others := map[key]netlink.Route{}
 	for _, route := range all {
@@ -254,6 +264,7 @@ func (k *Kernel) setGatewayRoutes(all, want []netlink.Route) (changed int, err e
 			others[key{route.Table, prefixFromNet(route.Dst)}] = route
 		}
 	}
+
 	// Iterate backwards, so that a gateway's default route is added only after the throw routes that exempt cluster
 	// traffic from it.
 	for _, route := range slices.Backward(want) {
@@ -269,6 +280,7 @@ func (k *Kernel) setGatewayRoutes(all, want []netlink.Route) (changed int, err e
 			err = fmt.Errorf("add %s via %s to routing table %d: %w", route.Dst, route.Gw, route.Table, failure)
 		}
 	}
+
 	for _, route := range others {
 		changed++
 		// Clear status flags such as linkdown, which the kernel reports but rejects in a request.

@@ -32,6 +32,7 @@ func (k *Kernel) SyncVIPNetworks(networks map[model.Binding]netip.Prefix) (chang
 	if err != nil {
 		return 0, fmt.Errorf("list the routes: %w", err)
 	}
+
 	for _, route := range have {
 		network, _ := prefixOf(route.Dst)
 		switch want := missing[network]; {
@@ -45,6 +46,7 @@ func (k *Kernel) SyncVIPNetworks(networks map[model.Binding]netip.Prefix) (chang
 			err = errors.Join(err, k.handle.RouteDel(&route))
 		}
 	}
+
 	for network, route := range missing {
 		changed++
 		if failure := k.handle.RouteAdd(&route); failure != nil {

@@ -59,6 +59,7 @@ func (k *Kernel) watchOnce(ctx context.Context, notify func()) {
 		stop()
 		_ = conn.Close()
 	}()
+
 	if filter, err := bpf.Assemble(withoutRefreshes); err != nil || conn.SetBPF(filter) != nil {
 		return
 	}
@@ -66,6 +67,7 @@ func (k *Kernel) watchOnce(ctx context.Context, notify func()) {
 	k.isWatching.Store(true)
 	defer k.isWatching.Store(false)
 	notify()
+
 	for due := (time.Time{}); conn.SetReadDeadline(due) == nil; {
 		messages, err := conn.Receive()
 		if os.IsTimeout(err) {
@@ -74,11 +76,13 @@ func (k *Kernel) watchOnce(ctx context.Context, notify func()) {
 		} else if err != nil {
 			return
 		}
+
 		for _, m := range messages {
 			isRoute := m.Header.Type == unix.RTM_NEWROUTE || m.Header.Type == unix.RTM_DELROUTE
 			if isRoute && !k.isRelevantRoute(m.Data) {
 				continue
 			}
+
 			k.changeCount.Add(1)
 			at := time.Now().Add(debounce)
 			// Report route changes after the longer delay too, like Fairlead's own changes, because every failover

@@ -35,6 +35,7 @@ func (s *Space) Serve(port int, name string) {
 			return err
 		}
 		s.t.Cleanup(func() { _, _ = listener.Close(), packets.Close() })
+
 		go func() {
 			for {
 				conn, err := listener.Accept()
@@ -46,6 +47,7 @@ func (s *Space) Serve(port int, name string) {
 				_ = conn.Close()
 			}
 		}()
+
 		go func() {
 			buffer := make([]byte, 100)
 			for {
@@ -86,12 +88,14 @@ func (s *Space) sendRequest(
 		if err != nil {
 			return err
 		}
+
 		conn, err := dialer.Dial(network, net.JoinHostPort(to, fmt.Sprint(port)))
 		if err != nil {
 			return err
 		}
 		defer func() { _ = conn.Close() }()
 		_ = conn.SetDeadline(time.Now().Add(timeout))
+
 		if network == "udp" {
 			if _, err := conn.Write([]byte("who")); err != nil {
 				return err
@@ -102,6 +106,7 @@ func (s *Space) sendRequest(
 		if err != nil && !errors.Is(err, io.EOF) {
 			return err
 		}
+
 		var peer string
 		if _, err := fmt.Sscan(string(buffer[:length]), &name, &peer); err != nil {
 			return err

@@ -39,6 +39,7 @@ func (l *LAN) Host(addresses ...string) *Space {
 	s := New(l.namespace.t)
 	l.portCount++
 	port := fmt.Sprintf("port%d", l.portCount)
+
 	l.namespace.Do(func() error {
 		veth := &netlink.Veth{
 			LinkAttrs: netlink.LinkAttrs{Name: port}, PeerName: "eth0",
@@ -56,6 +57,7 @@ func (l *LAN) Host(addresses ...string) *Space {
 		}
 		return netlink.LinkSetUp(veth)
 	})
+
 	s.Do(func() error { return setLinkUp("eth0") })
 	s.Address("eth0", addresses...)
 	return s
@@ -81,8 +83,10 @@ func (s *Space) Behind(name string, gateways []string, addresses ...string) *Spa
 		}
 		return netlink.LinkSetUp(veth)
 	})
+
 	pod.Do(func() error { return setLinkUp("eth0") })
 	pod.Address("eth0", addresses...)
+
 	for i, address := range addresses {
 		_, network, err := net.ParseCIDR(address)
 		if err != nil {

@@ -124,15 +124,18 @@ func (b *batch) addDiff(l *tableLayout, d tableDiff) {
 		b.addCompiled(l, sets)
 		b.addRestoreMarker()
 	}
+
 	unused := b.addRuleFiles(l, d)
 	for _, chain := range slices.Sorted(maps.Keys(d.addedRanges)) {
 		b.addSourceRangesChain(chain, l.versionedComment(rangesComment), d.addedRanges[chain])
 	}
+
 	for _, set := range d.setsToFlush {
 		b.addNamed(unix.NFT_MSG_DELSETELEM, unix.NFTA_SET_ELEM_LIST_SET, set)
 	}
 	b.addElements(unix.NFT_MSG_DELSETELEM, d.deletedElements)
 	b.addElements(unix.NFT_MSG_NEWSETELEM, d.addedElements)
+
 	for chain := range d.removedRanges {
 		b.addNamed(unix.NFT_MSG_DELRULE, unix.NFTA_RULE_CHAIN, chain)
 		unused = append(unused, chain)
@@ -149,11 +152,13 @@ func (b *batch) addRuleFiles(l *tableLayout, d tableDiff) (unused []string) {
 	if len(d.addedRuleFiles)+len(d.removedRuleFiles) == 0 {
 		return nil
 	}
+
 	before := chainsOf(l.ruleFilesIn(d.keptRuleFiles, d.removedRuleFiles))
 	wanted := l.ruleFilesIn(d.keptRuleFiles, d.addedRuleFiles)
 	for _, chain := range before {
 		b.addNamed(unix.NFT_MSG_DELRULE, unix.NFTA_RULE_CHAIN, chain)
 	}
+
 	exists := model.SetOf(before)
 	for _, p := range wanted {
 		for i, chain := range p.chains {
@@ -163,6 +168,7 @@ func (b *batch) addRuleFiles(l *tableLayout, d tableDiff) (unused []string) {
 			}
 		}
 	}
+
 	for _, p := range wanted {
 		b.addCompiled(l, p.ruleMessages)
 	}
@@ -226,6 +232,7 @@ func (b *batch) addCompiled(l *tableLayout, messages []compiledMessage) {
 			b.addNoopRule(l, m)
 			continue
 		}
+
 		b.add(m.kind, func(e *netlink.AttributeEncoder) {
 			attributes, err := netlink.UnmarshalAttributes(m.attributes)
 			b.err = cmp.Or(b.err, err)

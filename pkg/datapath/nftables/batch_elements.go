@@ -37,6 +37,7 @@ func (b *batch) addElements(kind uint16, elements []setElement) {
 				entries = append(entries, intervalOf(e.network)...)
 				continue
 			}
+
 			entry := rawElement{key: e.key()}
 			if holdsRanges {
 				entry.endKey = e.endKey()
@@ -49,6 +50,7 @@ func (b *batch) addElements(kind uint16, elements []setElement) {
 			}
 			entries = append(entries, entry)
 		}
+
 		b.addEntries(kind, set, 0, entries)
 	}
 }
@@ -86,6 +88,7 @@ func (entry rawElement) encode(e *netlink.AttributeEncoder) {
 	if entry.timeout > 0 {
 		e.Uint64(unix.NFTA_SET_ELEM_TIMEOUT, uint64(entry.timeout.Milliseconds()))
 	}
+
 	if entry.value == "" {
 		return
 	}

@@ -90,10 +90,12 @@ func (d *changeDetector) verify(read func() (asWanted bool, err error)) (bool, e
 	if unchanged || err != nil {
 		return true, err
 	}
+
 	asWanted, err := read()
 	if err != nil || !asWanted {
 		return false, err
 	}
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if after, err := d.reader.generation(); err == nil && after == before && d.lastFingerprint == last {
@@ -202,6 +204,7 @@ func (k *netlinkTable) useCounts() (useCounts []useCount, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("look for nftables table inet %s: %w", k.name, err)
 	}
+
 	err = k.queryConn.Query(unix.NFT_MSG_GETCHAIN, unix.NFPROTO_INET, netlink.Dump, func(attributes []byte) {
 		chain, table := parseUseCount(attributes, unix.NFTA_CHAIN_NAME, unix.NFTA_CHAIN_HANDLE,
 			unix.NFTA_CHAIN_USE, unix.NFTA_CHAIN_TABLE)
@@ -212,6 +215,7 @@ func (k *netlinkTable) useCounts() (useCounts []useCount, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("list the nftables chains: %w", err)
 	}
+
 	slices.SortFunc(useCounts, func(a, b useCount) int { return cmp.Compare(a.handle, b.handle) })
 	return useCounts, nil
 }

@@ -36,11 +36,13 @@ func eachFlow(goesOn func(read int) bool, visit func(flow)) (all bool, err error
 		return false, fmt.Errorf("read conntrack: %w", err)
 	}
 	defer func() { _ = socket.Close() }()
+
 	request := nl.NewNetlinkRequest(int(netlink.ConntrackTable)<<8|nl.IPCTNL_MSG_CT_GET, unix.NLM_F_DUMP)
 	request.AddData(&nl.Nfgenmsg{NfgenFamily: unix.AF_UNSPEC, Version: nl.NFNETLINK_V0})
 	if err := socket.Send(request); err != nil {
 		return false, fmt.Errorf("read conntrack: %w", err)
 	}
+
 	for read := 0; goesOn(read); {
 		messages, _, err := socket.Receive()
 		if err != nil {
@@ -68,6 +70,7 @@ func (f flow) toEntry() model.ConntrackEntry {
 			tracked.To.Proto = name
 		}
 	}
+
 	switch {
 	case f.tcpState == nl.TCP_CONNTRACK_SYN_SENT:
 		tracked.Progress = model.ProgressUnanswered

@@ -35,6 +35,7 @@ func changedContents(from, to model.NodeState) (old, wanted tableContent, err er
 		}
 		return old, wanted, err
 	}
+
 	var before, now model.NodeState
 	before.Multipath, now.Multipath = from.Multipath, to.Multipath
 	var none model.VIP
@@ -47,6 +48,7 @@ func changedContents(from, to model.NodeState) (old, wanted tableContent, err er
 		}
 	}
 	old.ruleFiles, wanted.ruleFiles = ruleFilesOf(from), ruleFilesOf(to)
+
 	if !reflect.DeepEqual(from.Shared, to.Shared) {
 		before.Shared, now.Shared = from.Shared, to.Shared
 		// There is a tunnel for each pod and few of them change, so keep only the changed ones.
@@ -57,6 +59,7 @@ func changedContents(from, to model.NodeState) (old, wanted tableContent, err er
 			now.PodTunnels = appendIfNonZero(now.PodTunnels, is)
 		}
 	}
+
 	old.elements, err = elementsOf(before)
 	if err == nil {
 		wanted.elements, err = elementsOf(now)
@@ -119,11 +122,13 @@ func (c tableContent) diffFrom(have tableContent) (d tableDiff) {
 		})
 		return rest
 	}
+
 	d.addedRanges = without(c.sourceRanges, have.sourceRanges)
 	d.removedRanges = without(have.sourceRanges, c.sourceRanges)
 	d.addedRuleFiles = withoutNames(c.ruleFiles, have.ruleFiles)
 	d.removedRuleFiles = withoutNames(have.ruleFiles, c.ruleFiles)
 	d.keptRuleFiles = withoutNames(c.ruleFiles, d.addedRuleFiles)
+
 	d.addedElements = slices.Grow(d.addedElements, max(0, len(c.elements)-len(have.elements)))
 	for old, wanted := range model.Pairs(have.elements, c.elements, setElement.compare) {
 		if len(old) == len(wanted) {
@@ -140,6 +145,7 @@ func (c tableContent) diffFrom(have tableContent) (d tableDiff) {
 			d.addedElements = append(d.addedElements, wanted...)
 		}
 	}
+
 	d.setsToFlush = slices.Compact(d.setsToFlush)
 	for _, set := range d.setsToFlush {
 		for _, e := range c.elements {

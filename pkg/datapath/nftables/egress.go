@@ -23,10 +23,12 @@ func appendEgress(elements []setElement, s model.Shared) []setElement {
 	if len(s.Egress) == 0 {
 		return elements
 	}
+
 	exempt := slices.Concat(s.ClusterNetworks, s.SideNetworks)
 	for _, network := range slices.Concat(model.Merge(exempt, true), model.Merge(exempt, false)) {
 		elements = append(elements, setElement{setName: byFamily(network.Addr(), cluster4, cluster6), network: network})
 	}
+
 	for _, egress := range s.Egress {
 		elements = append(elements, addressElement(egress.Pod, egressPods4, egressPods6))
 		for _, network := range egress.Destinations.Prefixes() {

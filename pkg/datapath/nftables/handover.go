@@ -46,6 +46,7 @@ func appendHandovers(elements []setElement, s model.Shared) []setElement {
 	for _, p := range s.Handovers.Passing {
 		elements = appendPassing(elements, p, s.UsesPortRanges)
 	}
+
 	for _, k := range s.Handovers.Keeping {
 		if expires := k.Until.Add(handoverMargin); !k.Ending {
 			elements = append(elements,
@@ -56,6 +57,7 @@ func appendHandovers(elements []setElement, s model.Shared) []setElement {
 			elements = append(elements, addressElement(k.VIP, unconfirmed4, unconfirmed6))
 		}
 	}
+
 	for _, next := range model.Successors(s.Handovers.Keeping) {
 		elements = append(elements,
 			setElement{setName: byFamily(next.Via, successors4, successors6), addr: markKey(model.SuccessorMark(next.Slot)), value: next.Via.String()})
@@ -70,6 +72,7 @@ func appendPassing(elements []setElement, p model.Passing, hasRanges bool) []set
 	if p.IsLast {
 		elements = append(elements, setElement{setName: byFamily(p.VIP, formers4, formers6), addr: p.VIP, value: p.To.String()})
 	}
+
 	for _, ports := range p.Ports {
 		mark := frontendElement(ports.Frontend, passTo4, passTo6)
 		mark.value = markValue(model.Predecessor{Addr: p.To}.Mark())
@@ -78,6 +81,7 @@ func appendPassing(elements []setElement, p model.Passing, hasRanges bool) []set
 		}
 		elements = append(elements, mark)
 	}
+
 	for _, c := range p.Refused {
 		elements = append(elements,
 			setElement{setName: byFamily(p.VIP, refused4, refused6), addr: p.VIP, backend: c.Addr, proto: protocols[model.TCP], port: c.To.Port()})
@@ -103,6 +107,7 @@ func (t *Table) Handovers() (found model.Handovers, err error) {
 			successors[setElement{setName: e.setName, addr: e.addr}], _ = netip.ParseAddr(e.value)
 		}
 	}
+
 	for i, k := range found.Keeping {
 		found.Keeping[i].Via = successors[setElement{setName: byFamily(k.VIP, successors4, successors6), addr: markKey(marks[k.VIP])}]
 		found.Keeping[i].Slot = marks[k.VIP].SuccessorSlot()

@@ -102,6 +102,7 @@ func (l *tableLayout) add(m compiledMessage) {
 		chain := nfnetlink.String(m.attributes, unix.NFTA_RULE_CHAIN)
 		p.ruleComments[chain] = append(p.ruleComments[chain], l.versionedComment(commentOf(m.attributes)))
 	}
+
 	p.ruleMessages = append(p.ruleMessages, m)
 }
 

@@ -29,6 +29,7 @@ func (f *Fake) List() Listing {
 	if !f.exists {
 		return Listing{}
 	}
+
 	out := Listing{
 		Parts: ruleFilesOf(f.state), Elements: map[string][]string{},
 		Ranges: map[string]string{},
@@ -36,6 +37,7 @@ func (f *Fake) List() Listing {
 	for _, e := range f.elements {
 		out.Elements[e.setName] = append(out.Elements[e.setName], mainLayout.setsNamed(e.setName)[0].formatElement(e))
 	}
+
 	for chain, c := range sourceRangesOf(f.state) {
 		family := "ip6"
 		if c.ipv4 {
@@ -99,6 +101,7 @@ func (o setInfo) formatElement(e setElement) string {
 			key = append(key, e.addr.String())
 		}
 	}
+
 	value := strings.TrimPrefix(e.value, sizePrefix)
 	if mark, err := strconv.ParseUint(value, 10, 32); err == nil && o.valueType == markField {
 		value = fmt.Sprintf("%#x", mark)

@@ -85,6 +85,7 @@ func (k *netlinkTable) elements(of setInfo) (elements []setElement, err error) {
 				})
 			})
 		}, nfnetlink.StringAttr(unix.NFTA_SET_ELEM_LIST_TABLE, k.name), nfnetlink.StringAttr(unix.NFTA_SET_ELEM_LIST_SET, of.name))
+
 	for _, start := range starts {
 		network, ok := subnetFromBounds(start, append(ends, starts...))
 		if !ok {
@@ -123,6 +124,7 @@ func (o setInfo) parseElement(attributes []byte) (e setElement, flags uint32, ok
 			expires = time.Now().Add(time.Duration(nfnetlink.Number(value)) * time.Millisecond)
 		}
 	})
+
 	e, ok = o.parseKey(key)
 	e.expires = expires
 	if data != nil {
@@ -144,6 +146,7 @@ func (o setInfo) parseKey(key []byte) (e setElement, ok bool) {
 		}
 		value := key[:size]
 		key = key[size:]
+
 		switch field {
 		case protocolField, familyField:
 			e.proto = value[0]

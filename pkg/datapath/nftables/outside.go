@@ -82,14 +82,17 @@ func outsideContentOf(vips model.VIPs) (c tableContent) {
 		}
 		c.elements = append(c.elements, extendPortRanges(appendSourceRanges(nil, vip), vip)...)
 	}
+
 	for _, f := range vips.AwaitingServiceProxy() {
 		c.ruleFiles = []string{outsideRuleFiles[0], outsideRuleFiles[1]}
 		c.elements = append(c.elements, frontendElement(f, "handed4", "handed6"))
 	}
+
 	c.sourceRanges = sourceRangesOf(model.NodeState{VIPs: vips})
 	if len(c.sourceRanges) > 0 {
 		c.ruleFiles = append(c.ruleFiles, outsideRuleFiles[2])
 	}
+
 	slices.SortFunc(c.elements, setElement.compare)
 	return c
 }

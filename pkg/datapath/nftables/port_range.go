@@ -62,6 +62,7 @@ func withIntervals(sets []compiledMessage) ([]compiledMessage, error) {
 		if !frontendSets[info.name] {
 			continue
 		}
+
 		e := netlink.NewAttributeEncoder()
 		e.ByteOrder = binary.BigEndian
 		nfnetlink.EachAttribute(m.attributes, func(kind uint16, value []byte) {
@@ -77,6 +78,7 @@ func withIntervals(sets []compiledMessage) ([]compiledMessage, error) {
 				}
 			})
 		})
+
 		attributes, err := e.Encode()
 		if err != nil {
 			return nil, err
@@ -109,6 +111,7 @@ func withProtocolFromHeader(rule []byte) ([]byte, error) {
 			replaced[protocolAt] = load
 		}
 	}
+
 	list := netlink.NewAttributeEncoder()
 	for i, e := range expressions {
 		if load := replaced[i]; load != nil {
@@ -186,6 +189,7 @@ func extendPortRanges(elements []setElement, vip *model.VIP) []setElement {
 			followers[keyOf(r.Leader)] = append(followers[keyOf(r.Leader)], r.Frontend)
 		}
 	}
+
 	for _, e := range elements { // range does not visit the elements that the loop appends
 		if !leaderSets[e.setName] {
 			continue
@@ -195,6 +199,7 @@ func extendPortRanges(elements []setElement, vip *model.VIP) []setElement {
 			elements = append(elements, e)
 		}
 	}
+
 	extended := map[setElement]bool{}
 	for i, e := range elements {
 		if r, found := ranges[[2]uint16{uint16(e.proto), e.port}]; found && frontendSets[e.setName] {
@@ -203,6 +208,7 @@ func extendPortRanges(elements []setElement, vip *model.VIP) []setElement {
 			extended[e] = true
 		}
 	}
+
 	// A single port's targetPort may lie inside a port range that has the same backend. Drop the element of the single
 	// port in that case, because the range covers it and the kernel rejects overlapping elements.
 	return slices.DeleteFunc(elements, func(e setElement) bool {

@@ -28,6 +28,7 @@ func appendSNATs(elements []setElement, vip *model.VIP) []setElement {
 			if snat.Source != source.SNATSource {
 				continue
 			}
+
 			e := frontendElement(model.Frontend{Addr: snat.VIP, Port: snat.Backend.Port(), Proto: snat.Proto},
 				translations4, translations6)
 			e.backend = snat.Backend.Addr()
@@ -35,6 +36,7 @@ func appendSNATs(elements []setElement, vip *model.VIP) []setElement {
 				continue
 			}
 			seen[e] = true
+
 			e.value = "jump " + byFamily(snat.VIP, source.chains[0], source.chains[1])
 			elements = append(elements, e)
 			if snat.Source == model.FromClient {

@@ -71,6 +71,7 @@ func (b *batch) addSourceRangesChain(chain, comment string, c sourceRanges) {
 	if c.ipv4 {
 		key, family, offset = ipv4Field, unix.NFPROTO_IPV4, 12
 	}
+
 	const anonymous = "__set%d" // the kernel chooses the number
 	b.lastSetID++
 	id := b.lastSetID
@@ -81,6 +82,7 @@ func (b *batch) addSourceRangesChain(chain, comment string, c sourceRanges) {
 		e.Uint32(unix.NFTA_SET_KEY_TYPE, uint32(key))
 		e.Uint32(unix.NFTA_SET_KEY_LEN, uint32(key.paddedSize()))
 	})
+
 	var borders []rawElement
 	for text := range strings.SplitSeq(string(c.networks), ", ") {
 		network, err := netip.ParsePrefix(text)
@@ -97,6 +99,7 @@ func (b *batch) addSourceRangesChain(chain, comment string, c sourceRanges) {
 		borders = append(borders, more...)
 	}
 	b.addEntries(unix.NFT_MSG_NEWSETELEM, anonymous, id, borders)
+
 	b.addNamed(unix.NFT_MSG_NEWCHAIN, unix.NFTA_CHAIN_NAME, chain)
 	b.addRule(chain, comment,
 		&expr.Meta{Key: expr.MetaKeyNFPROTO, Register: 1},

@@ -25,6 +25,7 @@ func Answers(ctx context.Context, addr netip.Addr) (bool, error) {
 		return false, err
 	}
 	defer socket.Close()
+
 	for range answerPings {
 		if err := socket.send(addr); err != nil {
 			return false, err

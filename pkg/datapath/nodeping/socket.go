@@ -92,6 +92,7 @@ func (s *Socket) send(to netip.Addr) error {
 	if !slices.Contains(s.usedFDs, fd) {
 		s.usedFDs = append(s.usedFDs, fd)
 	}
+
 	packet, err := message.Marshal(nil) // for IPv6 the kernel fills in the checksum
 	if err != nil {
 		return fmt.Errorf("ping %s: %w", to, err)

@@ -108,6 +108,7 @@ func (s *pathState) applyCheckResults(tick int) {
 	if evidence == Silence || tick < s.shutdownDeadline {
 		return
 	}
+
 	if evidence&Program != 0 {
 		s.bootState = notBooted
 	} else if evidence&Kernel != 0 && s.bootState != notBooted {
@@ -121,6 +122,7 @@ func (s *pathState) applyCheckResults(tick int) {
 		s.dead = false
 		s.lastCheckReplyTick = tick
 	}
+
 	s.missedTicks = 0
 	s.passedChecks++
 	if s.passedChecks >= filteredAfter {
@@ -181,6 +183,7 @@ func (s *pathState) ping(conn Conn, due, mayRetry bool) {
 	case missedRecently || due:
 		count = 1
 	}
+
 	anySent := false
 	for range count {
 		// A ping that could not be sent says nothing about the other node, so it does not count as missed.

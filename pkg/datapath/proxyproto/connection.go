@@ -173,6 +173,7 @@ func (c *connection) copy(from, to *peerSocket, buffer []byte, now time.Time) (m
 		if !to.writable && !to.disconnected {
 			return false
 		}
+
 		data := to.unsent
 		if len(data) == 0 {
 			n := copy(buffer, to.proxyHeader)
@@ -180,6 +181,7 @@ func (c *connection) copy(from, to *peerSocket, buffer []byte, now time.Time) (m
 			data = buffer[:n]
 			to.proxyHeader = nil
 		}
+
 		switch {
 		case len(data) == 0:
 			return false
@@ -205,6 +207,7 @@ func (s *peerSocket) send(data []byte) int {
 	default:
 		s.unsent = bytes.Clone(data[n:])
 	}
+
 	if err != nil && !errors.Is(err, unix.EAGAIN) {
 		// Record an abort now, because the kernel reports a reset only once, and the next read would look like a FIN.
 		// EPIPE is not an abort: it means that the reset came after a FIN (net/ipv4/tcp_input.c, tcp_reset).

@@ -113,6 +113,7 @@ func (r *Relay) serveSpeaker(ctx context.Context, conn net.Conn) {
 	defer func() { _ = conn.Close() }()
 	r.connectedSpeakers.Add(1)
 	defer r.connectedSpeakers.Add(-1)
+
 	requests := json.NewDecoder(conn)
 	reports := json.NewEncoder(conn)
 	last := map[string]Counts{}
@@ -121,6 +122,7 @@ func (r *Relay) serveSpeaker(ctx context.Context, conn net.Conn) {
 		if requests.Decode(&req) != nil {
 			return
 		}
+
 		r.hasSuccessor.Store(req.HasSuccessor)
 		if req.Services != nil {
 			r.limiter.setServices(req.Sender, req.Services)

@@ -59,6 +59,7 @@ func (r *Relay) runLoop(ctx context.Context) error {
 		return fmt.Errorf("wait for clients: %w", err)
 	}
 	defer func() { _ = file.Close() }()
+
 	raw, err := file.SyscallConn()
 	events := make([]unix.EpollEvent, 256)
 	nextSweep := time.Now().Add(sweepInterval)
@@ -82,12 +83,14 @@ func (r *Relay) runLoop(ctx context.Context) error {
 		if errors.Is(err, os.ErrDeadlineExceeded) {
 			err = nil
 		}
+
 		l.queueConnsAwaitingAck()
 		if !time.Now().Before(nextSweep) {
 			l.checkTimeoutsAndMemory()
 			nextSweep = time.Now().Add(sweepInterval)
 		}
 	}
+
 	for _, s := range l.socketsByFD {
 		l.closeFinished(s.connection)
 	}
@@ -129,6 +132,7 @@ func (l *epollLoop) handleEvents(events []unix.EpollEvent) {
 			listeners = append(listeners, int(event.Fd))
 		}
 	}
+
 	turn := l.readyConns
 	// Reusing the slice's array while the loop below reads it is safe. Each iteration appends at most one connection,
 	// so it never overwrites an element that has not been read yet.
@@ -138,6 +142,7 @@ func (l *epollLoop) handleEvents(events []unix.EpollEvent) {
 		if c.closed {
 			continue
 		}
+
 		more := c.copyAvailable(l.buffer, l.now)
 		copied := c.isCopyDone()
 		switch {
@@ -150,6 +155,7 @@ func (l *epollLoop) handleEvents(events []unix.EpollEvent) {
 		}
 	}
 	clear(turn[len(l.readyConns):])
+
 	for _, fd := range listeners {
 		l.acceptClients(fd, 1+len(turn)/4)
 	}
@@ -178,6 +184,7 @@ func (l *epollLoop) acceptClients(listener, limit int) {
 	if version == 0 { // the port is closed
 		return
 	}
+
 	for range limit {
 		fd, client, err := accept(listener)
 		switch {
@@ -200,11 +207,13 @@ func (l *epollLoop) connectBackend(fd int, client netip.AddrPort, version model.
 		closeWithReset(fd)
 		return
 	}
+
 	c := &connection{service: l.limiter.admitConnection(frontend), memorySlots: 1, lastActive: l.now}
 	if c.service == nil {
 		closeWithReset(fd)
 		return
 	}
+
 	c.client = peerSocket{connection: c, fd: fd}
 	c.backend = peerSocket{connection: c}
 	c.backend.proxyHeader, err = proxyproto.HeaderProxyFromAddrs(byte(version), net.TCPAddrFromAddrPort(client),
@@ -217,6 +226,7 @@ func (l *epollLoop) connectBackend(fd int, client netip.AddrPort, version model.
 		l.limiter.release(c.service, c.memorySlots, Exhausted)
 		return
 	}
+
 	const changes = unix.EPOLLIN | unix.EPOLLOUT | unix.EPOLLRDHUP | unix.EPOLLPRI | unix.EPOLLET
 	l.socketsByFD[int32(fd)] = &c.client
 	l.socketsByFD[int32(c.backend.fd)] = &c.backend
@@ -258,6 +268,7 @@ func (l *epollLoop) checkTimeoutsAndMemory() {
 		if s != &c.client {
 			continue
 		}
+
 		backlog := c.bufferedBytes()
 		if backlog < c.lastBufferedBytes {
 			c.lastActive = l.now
@@ -267,6 +278,7 @@ func (l *epollLoop) checkTimeoutsAndMemory() {
 		exceeds := (slots > 1 || c.memorySlots > 1) && l.limiter.chargeMemory(c.service, slots-c.memorySlots)
 		c.memorySlots = slots
 		c.lastBufferedBytes = backlog
+
 		switch {
 		case !c.connected && silent > connectTimeout:
 			l.close(c, NoBackend)

@@ -96,6 +96,7 @@ func (s *fairShareLimiter) usageOf(frontend netip.AddrPort) *serviceUsage {
 	for _, services := range s.servicesBySpeaker {
 		name = max(name, services[frontend])
 	}
+
 	namespace, _, _ := strings.Cut(name, "/")
 	if name == "" {
 		name = frontend.Addr().String()
@@ -104,6 +105,7 @@ func (s *fairShareLimiter) usageOf(frontend netip.AddrPort) *serviceUsage {
 		// has no namespaces, so each of its entries counts as a namespace of its own.
 		namespace = name
 	}
+
 	if s.usageByService[name] == nil {
 		if s.usageByNamespace[namespace] == nil {
 			s.usageByNamespace[namespace] = &resourceUsage{}

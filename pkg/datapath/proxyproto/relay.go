@@ -84,11 +84,13 @@ func listen(config Config, control controlSockets, ports map[model.ProxyProtocol
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &files); err != nil {
 		return nil, fmt.Errorf("read the limit of open files: %w", err)
 	}
+
 	maxOpen := int64(min(uint64(config.MaxConnections), (max(files.Cur, spareFiles)-spareFiles)/2))
 	r := &Relay{
 		config: config, control: control, listeners: map[int]model.ProxyProtocol{}, limiter: newFairShareLimiter(config.MaxConnections, maxOpen),
 		maxConnections: maxOpen, originalDestination: originalDestination,
 	}
+
 	for version, port := range ports {
 		fd, err := listenOn(port)
 		if errors.Is(err, unix.EADDRINUSE) {
@@ -113,6 +115,7 @@ func (r *Relay) Run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	working, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	group, working := errgroup.WithContext(working)
@@ -123,6 +126,7 @@ func (r *Relay) Run(ctx context.Context) error {
 		r.serveSpeakers(working, control)
 		return nil
 	})
+
 	logger.Info("Starting the relay", "maxConnections", r.maxConnections)
 	select {
 	case <-ctx.Done():
@@ -132,6 +136,7 @@ func (r *Relay) Run(ctx context.Context) error {
 		logger.Info("Stopped", "connectionsCut", r.limiter.openConnections())
 	case <-working.Done():
 	}
+
 	stop()
 	return group.Wait()
 }
@@ -145,6 +150,7 @@ func (r *Relay) drain(ctx context.Context) {
 	defer cancel()
 	ticker := time.NewTicker(100 * time.Millisecond)
 	defer ticker.Stop()
+
 	began := time.Now()
 	lastNeeded := began
 	for {
@@ -153,6 +159,7 @@ func (r *Relay) drain(ctx context.Context) {
 			return
 		case <-ticker.C:
 		}
+
 		if !r.hasSuccessor.Load() {
 			lastNeeded = time.Now()
 		}
@@ -160,6 +167,7 @@ func (r *Relay) drain(ctx context.Context) {
 		if replaced {
 			r.closeListeners()
 		}
+
 		waited := time.Since(began)
 		if r.limiter.openConnections() != 0 {
 			continue

@@ -76,6 +76,7 @@ func listenOn(port uint16) (int, error) {
 	if err != nil {
 		return 0, err
 	}
+
 	err = setOptions(fd, options...)
 	if err == nil {
 		err = unix.Bind(fd, everywhere)
@@ -124,12 +125,14 @@ func originalDestination(fd int, is4 bool) (netip.AddrPort, error) {
 	if is4 {
 		level = unix.SOL_IP
 	}
+
 	var original, local rawSockaddr
 	size := uint32(len(original))
 	if _, _, errno := unix.RawSyscall6(unix.SYS_GETSOCKOPT, uintptr(fd), uintptr(level), unix.SO_ORIGINAL_DST,
 		uintptr(unsafe.Pointer(&original)), uintptr(unsafe.Pointer(&size)), 0); errno != 0 {
 		return netip.AddrPort{}, errno
 	}
+
 	size = uint32(len(local))
 	_, _, errno := unix.RawSyscall(unix.SYS_GETSOCKNAME, uintptr(fd), uintptr(unsafe.Pointer(&local)),
 		uintptr(unsafe.Pointer(&size)))
@@ -150,6 +153,7 @@ func dial(to netip.AddrPort) (int, error) {
 	binary.NativeEndian.PutUint16(a[:], uint16(family))
 	binary.BigEndian.PutUint16(a[2:], to.Port())
 	copy(a[at:], to.Addr().AsSlice())
+
 	fd, err := newSocket(family)
 	if err != nil {
 		return 0, err

@@ -73,12 +73,14 @@ func (w *Watcher) SetServices(services model.RelayServices) {
 	if maps.Equal(w.services, services) {
 		return
 	}
+
 	w.services = services
 	totals := map[string]Counts{}
 	for _, name := range services {
 		totals[name] = w.totalCounts[name]
 	}
 	w.totalCounts = totals
+
 	for _, l := range w.relays {
 		if l != nil {
 			l.servicesSent = false
@@ -88,6 +90,7 @@ func (w *Watcher) SetServices(services model.RelayServices) {
 			})
 		}
 	}
+
 	w.syncRelayConns()
 	model.Wake(w.wake)
 }
@@ -137,11 +140,13 @@ func (w *Watcher) Run(ctx context.Context) {
 func (w *Watcher) pollRelays() (needed bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	w.syncRelayConns()
 	for _, l := range w.relays {
 		if l == nil {
 			continue
 		}
+
 		hasSuccessor := slices.ContainsFunc(w.relays[:], func(other *relayConn) bool {
 			return other != nil && other != l && other.canTakeOver()
 		})
@@ -149,6 +154,7 @@ func (w *Watcher) pollRelays() (needed bool) {
 		if !l.servicesSent {
 			req.Services = w.services
 		}
+
 		select {
 		case l.requests <- req:
 			l.servicesSent = true
@@ -178,16 +184,19 @@ func (w *Watcher) connect(index int) {
 	}
 	l := &relayConn{conn: conn, requests: make(chan controlRequest, 1)}
 	w.relays[index] = l
+
 	w.wg.Go(func() {
 		for req := range l.requests {
 			// The error is ignored, because the reading goroutine below also notices a closed connection.
 			_ = json.NewEncoder(conn).Encode(req)
 		}
 	})
+
 	w.wg.Go(func() {
 		reports := json.NewDecoder(conn)
 		for w.readReport(l, reports) {
 		}
+
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.disconnect(index, l)
@@ -216,6 +225,7 @@ func (w *Watcher) readReport(l *relayConn, reports *json.Decoder) bool {
 	if reports.Decode(&r) != nil {
 		return false
 	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	l.unansweredRequests = 0
@@ -223,6 +233,7 @@ func (w *Watcher) readReport(l *relayConn, reports *json.Decoder) bool {
 	if r.Stopping && l.stoppingSince.IsZero() {
 		l.stoppingSince = time.Now()
 	}
+
 	if l.counts == nil {
 		l.counts = map[string]Counts{}
 	}
@@ -232,6 +243,7 @@ func (w *Watcher) readReport(l *relayConn, reports *json.Decoder) bool {
 			l.counts[name] = now
 		}
 	}
+
 	w.updateProblem()
 	return true
 }
@@ -266,6 +278,7 @@ func (w *Watcher) updateProblem() {
 			problem = model.RelayStopping
 		}
 	}
+
 	if w.problem != problem {
 		w.problem = problem
 		w.notify()

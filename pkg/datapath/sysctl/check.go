@@ -67,6 +67,7 @@ func Check(cfg Config) []Finding {
 	if proc == "" {
 		proc = "/proc"
 	}
+
 	findings := []Finding{
 		checkCapability(proc, "CAP_NET_ADMIN", capNetAdmin,
 			"to configure IPVS and nftables, and to add VIPs to interfaces"),
@@ -82,6 +83,7 @@ func Check(cfg Config) []Finding {
 					"that runs fairlead-speaker prepare --placement=isolated. The Helm value placement=isolated does both",
 			}))
 	}
+
 	balancer := runCheck(cfg.IPVS, Finding{
 		What: "IPVS", Why: "to balance connections",
 		Remedy: "run modprobe ip_vs on the host, then restart Fairlead. To load the module at every boot, add ip_vs to a file in " +
@@ -90,6 +92,7 @@ func Check(cfg Config) []Finding {
 	if inUserNamespace(proc) {
 		balancer = blameUserNamespace(balancer)
 	}
+
 	findings = append(findings, balancer,
 		runCheck(cfg.NFTables, Finding{
 			What:   "nftables",
@@ -128,6 +131,7 @@ func checkCapability(proc, name string, bit uint, why string) Finding {
 		Remedy: fmt.Sprintf("add %s to the container's capabilities (securityContext), or run as "+
 			"root", strings.TrimPrefix(name, "CAP_")),
 	}
+
 	status, err := os.ReadFile(filepath.Join(proc, "self", "status"))
 	if err != nil {
 		finding.Detail = err.Error()
@@ -138,6 +142,7 @@ func checkCapability(proc, name string, bit uint, why string) Finding {
 		finding.Detail = err.Error()
 		return finding
 	}
+
 	if effective&(1<<bit) != 0 {
 		finding.State = OK
 	} else {
@@ -162,6 +167,7 @@ func checkIPv6(proc string) Finding {
 		What: "IPv6", State: OK, Why: "for IPv6 VIPs",
 		Remedy: "remove ipv6.disable=1 from the kernel command line, and set net.ipv6.conf.all.disable_ipv6=0",
 	}
+
 	name := filepath.Join(proc, "sys", "net", "ipv6", "conf", "all", "disable_ipv6")
 	value, err := os.ReadFile(name)
 	switch {

@@ -48,6 +48,7 @@ func parseCounters(text string, counters map[string]int64) {
 		if len(fields) < 2 {
 			continue
 		}
+
 		group, inPairs := strings.CutSuffix(fields[0], ":")
 		switch {
 		case !inPairs:

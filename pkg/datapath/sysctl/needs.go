@@ -53,6 +53,7 @@ func (s *Sysctls) SurveyRouting() (findings []Finding) {
 		value, err := s.read(want.path)
 		isOn := value == want.value
 		_, wasOff := changes[want.path]
+
 		name := sysctlName(want.path)
 		finding := Finding{What: "routing", State: Note, Why: "other machines must not be able to use this host as a router by accident"}
 		switch {

@@ -25,6 +25,7 @@ func Render(findings []Finding) string {
 	}
 	_ = w.Flush() // writing to a Builder cannot fail
 	lines := strings.Split(strings.TrimSuffix(table.String(), "\n"), "\n")
+
 	var out strings.Builder
 	fmt.Fprintln(&out, strings.TrimRight(lines[0], " "))
 	for i, f := range findings {

@@ -27,6 +27,7 @@ func (s *Sysctls) checkSetting(want setting) Finding {
 		What: "sysctl " + name, State: OK, Why: want.reason,
 		Remedy: fmt.Sprintf("run sysctl -w %s=%s", name, want.value),
 	}
+
 	current, err := s.read(want.path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && want.missingFileCause != "":

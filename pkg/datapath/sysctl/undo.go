@@ -67,12 +67,14 @@ func (s *Sysctls) saveOriginals(changes map[string]sysctlChange) error {
 		}
 		return fmt.Errorf("record the original values of sysctls: %w", err)
 	}
+
 	if len(changes) == 0 {
 		if err := os.Remove(s.Record); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fail(err)
 		}
 		return nil
 	}
+
 	text, err := json.MarshalIndent(changes, "", "  ")
 	if err != nil {
 		return fail(err)
@@ -109,6 +111,7 @@ func (s *Sysctls) Undo() (lines []string, err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var failures []error
 	for _, path := range slices.Sorted(maps.Keys(changes)) {
 		line, err := s.restore(path, changes[path])
@@ -129,6 +132,7 @@ func (s *Sysctls) restore(path string, c sysctlChange) (line string, err error) 
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", nil // the interface or module no longer exists
 	}
+
 	name := sysctlName(path)
 	switch {
 	case err != nil:
@@ -142,6 +146,7 @@ func (s *Sysctls) restore(path string, c sysctlChange) (line string, err error) 
 		return fmt.Sprintf("did not restore sysctl %s=%s, because pods and containers may need it. To restore it, run: sysctl -w "+
 			"%s=%s", name, current, name, c.Original), nil
 	}
+
 	if err := os.WriteFile(s.filePath(path), []byte(c.Original+"\n"), 0); err != nil {
 		return "", fmt.Errorf("restore sysctl %s to %s: %w", name, c.Original, err)
 	}

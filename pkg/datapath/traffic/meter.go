@@ -117,11 +117,13 @@ func (m *Meter) read(age time.Duration) (Reading, error) {
 	if time.Since(m.lastReadAt) < age {
 		return m.lastReading, nil
 	}
+
 	counter, err := m.config.Open()
 	if err != nil {
 		return Reading{}, err
 	}
 	defer counter.Close()
+
 	r := readingBuilder{counter: counter, previousTotals: m.totals, totals: map[totalKey]*runningTotal{}}
 	r.At = time.Now()
 	r.services, err = counter.Services()
@@ -133,6 +135,7 @@ func (m *Meter) read(age time.Duration) (Reading, error) {
 			return Reading{}, err
 		}
 	}
+
 	m.lastReading = r.Reading
 	m.totals = r.totals
 	m.lastReadAt = time.Now()
@@ -166,6 +169,7 @@ func (r *readingBuilder) totalFor(key totalKey, service types.NamespacedName) *r
 func (r *readingBuilder) readPort(port Port, backends bool) error {
 	row := Row{Service: port.Service, Frontend: port.VirtualServices[0].ByAddress()}
 	portTally := r.totalFor(totalKey{frontend: row.Frontend}, port.Service)
+
 	// Treat the port as having traffic if it had some shortly before this reading, because the kernel may update the
 	// counters of backends a moment after those of their virtual service.
 	recentTraffic := portTally.countersMayLag
@@ -180,10 +184,12 @@ func (r *readingBuilder) readPort(port Port, backends bool) error {
 	if !port.Held && portTally.total == (ipvs.Counters{}) {
 		return nil
 	}
+
 	row.Counters = portTally.total
 	row.DSR = port.DSR && portTally.total.PacketsOut == 0
 	row.Active = port.Held || r.At.Sub(portTally.lastIncreaseAt) < activeFor
 	r.Rows = append(r.Rows, row)
+
 	if !backends {
 		return nil
 	}
@@ -200,6 +206,7 @@ func (r *readingBuilder) readBackends(row Row, port Port, recentTraffic bool) er
 			return err
 		}
 	}
+
 	for _, backend := range port.VirtualServices[0].Backends {
 		t := r.totalFor(totalKey{row.Frontend, backend.Addr}, row.Service)
 		for i, virtualService := range port.VirtualServices {
@@ -211,6 +218,7 @@ func (r *readingBuilder) readBackends(row Row, port Port, recentTraffic bool) er
 				t.add(virtualService.Mark, now.Counters)
 			}
 		}
+
 		row.Backend = backend.Addr
 		row.Counters = t.total
 		if port.Held || t.total != (ipvs.Counters{}) {

@@ -57,6 +57,7 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	if err != nil {
 		c.logger.Error(err, "Cannot read the traffic counters, so their metrics are missing")
 	}
+
 	send := func(desc *prometheus.Desc, value uint64, labels ...string) {
 		// The error is ignored. It occurs only for invalid UTF-8 in a label, which names decoded from JSON cannot
 		// contain.
@@ -64,10 +65,12 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 			out <- metric
 		}
 	}
+
 	for _, row := range reading.Rows {
 		if !row.Active {
 			continue
 		}
+
 		d := c.portDescs
 		f := row.Frontend
 		labels := []string{
@@ -77,6 +80,7 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 			d = c.backendDescs
 			labels = append(labels, row.Backend.String())
 		}
+
 		send(d.connections, row.Connections, labels...)
 		labels = append(labels, "in")
 		send(d.packets, row.PacketsIn, labels...)

@@ -26,12 +26,14 @@ func (m *Meter) Rates(ctx context.Context) ([]model.Rate, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	before := make(map[model.Frontend]ipvs.Counters, len(first.Rows))
 	for _, row := range first.Rows {
 		if !row.Backend.IsValid() {
 			before[row.Frontend] = row.Counters
 		}
 	}
+
 	rates := []model.Rate{}
 	seconds := second.At.Sub(first.At).Seconds()
 	for _, row := range second.Rows {

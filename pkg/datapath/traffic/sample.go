@@ -51,6 +51,7 @@ func (s conntrackSample) changesSince(before conntrackSample) (p connectionCount
 		if now.reusesPortOf(old) {
 			old, known = connectionState{}, false
 		}
+
 		if !now.replied && !known {
 			p.unanswered++
 		}

@@ -106,10 +106,12 @@ func countConnections(kernel Kernel) (active, inactive uint64, err error) {
 		return 0, 0, err
 	}
 	defer counter.Close()
+
 	services, err := counter.Services()
 	if err != nil {
 		return 0, 0, err
 	}
+
 	for frontend, counted := range services {
 		if counted.PacketsIn == 0 {
 			continue

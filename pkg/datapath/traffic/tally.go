@@ -36,8 +36,10 @@ func (t *runningTotal) add(mark model.Mark, now ipvs.Counters) bool {
 	case mark.IsDecap():
 		last = &t.lastDecap
 	}
+
 	more := counterDelta(*last, now)
 	*last = now
+
 	// Skip incoming packets from a tunnel, because the node that encapsulated them has already counted them.
 	if !mark.IsDecap() {
 		t.total.Connections += more.Connections

@@ -79,12 +79,14 @@ func (p *watchedPort) readCounters(counter Counter, services map[model.Frontend]
 	for _, service := range p.VirtualServices {
 		packets += services[ipvs.Key(service.Frontend)].PacketsIn
 	}
+
 	unsettled := p.hadTraffic
 	p.hadTraffic = packets != p.lastPacketCount
 	p.lastPacketCount = packets
 	if !p.hadTraffic && !unsettled {
 		return nil
 	}
+
 	p.syncBackends()
 	before := p.lastCounters
 	p.lastCounters = make(map[backendKey]ipvs.Counters, len(before))

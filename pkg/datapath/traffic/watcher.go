@@ -114,11 +114,13 @@ func (w *Watcher) readCounters() error {
 	if len(w.ports) == 0 {
 		return nil
 	}
+
 	counter, err := w.kernel.Open()
 	if err != nil {
 		return err
 	}
 	defer counter.Close()
+
 	services, err := counter.Services()
 	if err != nil {
 		return err
@@ -143,10 +145,12 @@ func (w *Watcher) readConntrack() (byVIP map[netip.Addr][]model.ConntrackEntry, 
 	if !isNeeded {
 		return nil, 0, nil
 	}
+
 	entries, all, err := w.kernel.Conntrack(vips)
 	if err != nil {
 		return nil, 0, err
 	}
+
 	share = 1
 	if !all {
 		size, _ := w.kernel.ConntrackFill()

@@ -61,6 +61,7 @@ func (s *fragmenter) sync(ctx context.Context) {
 		s.stop()
 		return
 	}
+
 	device, err := net.InterfaceByName("ip6tnl0")
 	if err != nil {
 		return
@@ -68,6 +69,7 @@ func (s *fragmenter) sync(ctx context.Context) {
 	if from == s.threshold && device.Index == s.ifIndex {
 		return
 	}
+
 	s.stop()
 	err = s.start(device, from)
 	if err != nil && err.Error() != s.lastError {
@@ -96,11 +98,13 @@ func (s *fragmenter) start(device *net.Interface, from int) error {
 	if err != nil {
 		return err
 	}
+
 	ended := make(chan struct{})
 	s.conn = conn
 	s.threshold = from
 	s.ifIndex = device.Index
 	s.done = ended
+
 	go func() {
 		defer close(ended)
 		buffer := make([]byte, 1<<17)
@@ -134,6 +138,7 @@ func (pr *Prober) resendInFragments(datagram []byte) {
 	if len(datagram) < ipv6Header+8 || datagram[7] == probeTTL {
 		return
 	}
+
 	w := pr.input.Load()
 	vip := w.VIPs.Find(netip.AddrFrom16([16]byte(datagram[24:])))
 	port := be.Uint16(datagram[ipv6Header+2:])
@@ -144,12 +149,14 @@ func (pr *Prober) resendInFragments(datagram []byte) {
 	if vip == nil || other < 0 || !w.endpoint(true).IsValid() {
 		return
 	}
+
 	isTunneled := slices.ContainsFunc(vip.VirtualServices, func(s model.VirtualService) bool {
 		return vip.ReceivesTunneled(s.Frontend) && s.ByAddress() == vip.LeaderOf(model.Frontend{Addr: vip.Addr, Port: port, Proto: model.UDP})
 	})
 	if !isTunneled {
 		return
 	}
+
 	for _, fragment := range splitIntoFragments(datagram, rand.Uint32()) {
 		// The error is ignored, because UDP applications must tolerate a lost datagram.
 		_ = pr.config.Send(ippacket.Encapsulate(w.TunnelPeers[other], w.endpoint(true), probeTTL, fragment))

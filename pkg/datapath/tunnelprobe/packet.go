@@ -46,11 +46,13 @@ func (s packetSpec) marshal(number uint32, size int) []byte {
 	if to.Is6() {
 		header = ipv6Header
 	}
+
 	body := make([]byte, max(size-header, magicOffset+8)&^3)
 	be.PutUint16(body, s.from.Port())
 	be.PutUint16(body[2:], s.to.Port())
 	be.PutUint32(body[magicOffset:], probeMagic)
 	be.PutUint32(body[magicOffset+4:], number)
+
 	proto := byte(unix.IPPROTO_UDP)
 	switch s.proto {
 	case model.TCP:
@@ -70,6 +72,7 @@ func (s packetSpec) marshal(number uint32, size int) []byte {
 	default:
 		be.PutUint16(body[4:], uint16(len(body)))
 	}
+
 	return ippacket.New(from, to, proto, probeTTL, body)
 }
 

@@ -178,6 +178,7 @@ func (pr *Prober) probeFamily(ctx context.Context, is6 bool) {
 	f := &familyState{}
 	fragmenter := &fragmenter{prober: pr}
 	defer fragmenter.stop()
+
 	for ctx.Err() == nil {
 		w := pr.input.Load()
 		endpoint := w.endpoint(is6)
@@ -189,6 +190,7 @@ func (pr *Prober) probeFamily(ctx context.Context, is6 bool) {
 				f.nextRoundAt = time.Now().Add(idleStartDelay)
 			}
 		}
+
 		gotFirstBackend := hasBackends && !f.hadBackends
 		if gotFirstBackend || !time.Now().Before(f.nextRoundAt) {
 			pause := idleInterval
@@ -204,6 +206,7 @@ func (pr *Prober) probeFamily(ctx context.Context, is6 bool) {
 			}
 			pr.publishResult(f, is6, fragmenter.threshold)
 		}
+
 		// Always pause briefly, because in a busy cluster Set would wake this loop constantly.
 		model.Sleep(ctx, retryInterval/5)
 		model.AwaitWake(ctx, pr.channelsFor(is6).wake, time.Until(f.nextRoundAt))
@@ -214,6 +217,7 @@ func (pr *Prober) probeFamily(ctx context.Context, is6 bool) {
 func (pr *Prober) publishResult(f *familyState, is6 bool, fragmentFrom int) {
 	pr.mu.Lock()
 	defer pr.mu.Unlock()
+
 	last := pr.result.Load()
 	next := *last
 	others := slices.DeleteFunc(slices.Clone(last.TunnelFailures), func(c model.TunnelFailure) bool { return c.IPv6 == is6 })
@@ -227,6 +231,7 @@ func (pr *Prober) publishResult(f *familyState, is6 bool, fragmentFrom int) {
 		next.TunnelMTU.MTU4 = f.mtu
 		next.TunnelFailures = slices.Concat(f.tunnelFailures(), others)
 	}
+
 	if !reflect.DeepEqual(last, &next) {
 		pr.result.Store(&next)
 		pr.config.Changed()

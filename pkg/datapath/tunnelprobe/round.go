@@ -102,6 +102,7 @@ func (pr *Prober) runRound(ctx context.Context, w *probeInput, f *familyState) (
 	targets := f.chooseTargets(w.targets(is6))
 	partner := f.choosePartner(w, targets, pr.config.Node)
 	address := firstOfFamily(w.cluster.Addresses(partner), is6)
+
 	var probes []*frontendProbe
 	for _, target := range targets {
 		if client := pr.chooseClientIP(w, target.Frontend, address); client.IsValid() {
@@ -111,6 +112,7 @@ func (pr *Prober) runRound(ctx context.Context, w *probeInput, f *familyState) (
 				&frontendProbe{probeTarget: target, clientIP: client, handshake: handshakeResult{partnerIsEntry: entry, failedBefore: failed}})
 		}
 	}
+
 	pr.measureMTU(w, f, address)
 	hasWork := partner != "" && len(probes) > 0
 	if !hasWork || !pr.IsPartner() || pr.config.Disabled {
@@ -120,10 +122,12 @@ func (pr *Prober) runRound(ctx context.Context, w *probeInput, f *familyState) (
 		f.frontendFailures = nil
 		return true
 	}
+
 	started := time.Now()
 	if pr.sendUntilPassed(ctx, f, partner, address, probes) {
 		return pr.handleSilentPartner(w, f, partner, started)
 	}
+
 	f.unansweredRounds = 0
 	probes = slices.DeleteFunc(probes, (*frontendProbe).isInconclusive)
 	if len(probes) > 0 && ctx.Err() == nil {
@@ -158,12 +162,14 @@ func (pr *Prober) sendUntilPassed(
 			}
 			continue
 		}
+
 		pending = slices.DeleteFunc(pending, (*frontendProbe).passed)
 		pending = pr.withoutOutdated(pending, address)
 		made++
 		if len(pending) == 0 || made == maxAttempts {
 			break
 		}
+
 		if made == 2 && f.familyFailure.Why == "" && len(f.frontendFailures) == 0 {
 			pr.config.Failed()
 		}
@@ -199,12 +205,14 @@ func (pr *Prober) attemptProbes(
 		return false
 	}
 	f.recordMTU(got.MTU)
+
 	var unanswered []*frontendProbe
 	for i, result := range got.Packets {
 		reached, err := pr.stepsPassed(got.ProbeID + uint32(i))
 		if result.UnknownVIP || err != nil || time.Since(started) > attemptTimeout {
 			continue
 		}
+
 		p := probes[i]
 		p.attempts++
 		p.replyArrived = p.replyArrived || result.ReplyArrived
@@ -215,6 +223,7 @@ func (pr *Prober) attemptProbes(
 		} else {
 			p.fullSizeStepsPassed = max(p.fullSizeStepsPassed, reached)
 		}
+
 		p.handshake.synAck.record(result.ReplyArrived, false)
 		p.handshake.clientAck.record(result.ACKPassed, result.SYNPassed)
 		if result.SYNPassed && !result.ACKPassed {
@@ -224,6 +233,7 @@ func (pr *Prober) attemptProbes(
 			unanswered = append(unanswered, p)
 		}
 	}
+
 	arrived, unanswered, replied := pr.sendControlPackets(ctx, f, partner, address, unanswered, (*frontendProbe).controlSYN)
 	for _, p := range arrived {
 		p.handshake.synAck.controlArrived = true
@@ -243,10 +253,12 @@ func (pr *Prober) sendControlPackets(
 	if len(probes) == 0 {
 		return nil, nil, true
 	}
+
 	got := pr.exchangePackets(ctx, f, partner, address, probes, true, instead)
 	if got == nil {
 		return nil, nil, false
 	}
+
 	for i, result := range got.Packets {
 		if result.ReplyArrived {
 			probes[i].replyArrived = true
@@ -277,6 +289,7 @@ func (pr *Prober) exchangePackets(
 			_ = pr.config.Send(spec.marshal(req.ProbeID+uint32(i), 0))
 		}
 	}
+
 	pr.sendMessage(partner, probeMessage{Request: req})
 	got := pr.awaitReply(ctx, partner, req)
 	if got == nil {

@@ -64,6 +64,7 @@ func ParseSegment(packet []byte) Segment {
 	default:
 		return Segment{}
 	}
+
 	from, _ := netip.AddrFromSlice(addresses[:len(addresses)/2])
 	to, _ := netip.AddrFromSlice(addresses[len(addresses)/2:])
 	return Segment{
