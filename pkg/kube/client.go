@@ -87,6 +87,7 @@ func (c *ClientConfig) RESTConfig() (*rest.Config, error) {
 			return nil, fmt.Errorf("--kubeconfig=%s: %w", c.Kubeconfig, err)
 		}
 	}
+
 	config.QPS = c.QPS
 	config.Burst = c.Burst
 	if c.UserAgent != "" {

@@ -29,6 +29,7 @@ func ReadClusterAddresses(ctx context.Context, core kubernetes.Interface) (found
 			}
 		}
 	}
+
 	list, err := core.NetworkingV1().ServiceCIDRs().List(ctx, metav1.ListOptions{})
 	if apierrors.IsNotFound(err) { // Kubernetes before 1.33 does not serve this API
 		return found, nil

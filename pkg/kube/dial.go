@@ -71,6 +71,7 @@ type dialer struct {
 func (d *dialer) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
+
 	type result struct {
 		conn net.Conn
 		err  error
@@ -88,6 +89,7 @@ func (d *dialer) DialContext(ctx context.Context, network, address string) (net.
 				}
 			}
 		}()
+
 		select {
 		case r := <-first:
 			if r.err != nil || !d.usesTLS {

@@ -63,10 +63,12 @@ func ListenOps(config OpsConfig) (*Ops, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", config.metricsHandler())
 	mux.Handle("GET /healthz", healthHandler(config.Live))
 	mux.Handle("GET /readyz", healthHandler(config.Ready))
+
 	ops := &Ops{}
 	for _, address := range addresses {
 		listener, err := net.Listen("tcp", address)
@@ -80,6 +82,7 @@ func ListenOps(config OpsConfig) (*Ops, error) {
 		}
 		ops.endpoints = append(ops.endpoints, endpoint{Bounded(listener), NewServer(mux)})
 	}
+
 	if config.PprofAddress == "" {
 		// Without a pprof endpoint nobody can read memory profiles, so stop collecting them. That saves more than a
 		// megabyte.
@@ -130,6 +133,7 @@ func (c OpsConfig) addresses() ([]string, error) {
 	if host != "" || len(c.NodeIPs) == 0 {
 		return []string{c.Address}, nil
 	}
+
 	hosts := slices.Clone(c.NodeIPs)
 	for _, text := range c.NodeIPs {
 		addr, err := netip.ParseAddr(text)
@@ -143,6 +147,7 @@ func (c OpsConfig) addresses() ([]string, error) {
 		}
 		hosts = append(hosts, loopback)
 	}
+
 	var out []string
 	for _, host := range hosts {
 		if address := net.JoinHostPort(host, port); !slices.Contains(out, address) {

@@ -61,6 +61,7 @@ func (t Topics) Answer(ctx context.Context, clients *Clients, node string) error
 			options.LabelSelector = v1alpha1.LabelQueryNode + "=" + nodeLabel(node)
 		}))
 	informer := factory.Fairlead().V1alpha1().NodeQueries().TypedInformer()
+
 	var logged sync.Once
 	if err := informer.SetWatchErrorHandler(func(_ *cache.Reflector, err error) {
 		if apierrors.IsNotFound(err) || apierrors.IsForbidden(err) {
@@ -72,6 +73,7 @@ func (t Topics) Answer(ctx context.Context, clients *Clients, node string) error
 	}); err != nil {
 		return fmt.Errorf("watch NodeQueries: %w", err)
 	}
+
 	var work sync.WaitGroup
 	slots := make(chan struct{}, maxParallelAnswers)
 	if _, err := informer.AddTypedEventHandler(cache.TypedResourceEventHandlerFuncs[*v1alpha1.NodeQuery]{AddFunc: func(query *v1alpha1.NodeQuery) {
@@ -89,6 +91,7 @@ func (t Topics) Answer(ctx context.Context, clients *Clients, node string) error
 	}}); err != nil {
 		return fmt.Errorf("watch NodeQueries: %w", err)
 	}
+
 	factory.StartWithContext(ctx)
 	<-ctx.Done()
 	factory.Shutdown()
@@ -107,6 +110,7 @@ func (t Topics) status(ctx context.Context, question v1alpha1.NodeQuerySpec) (st
 		status.Refusal = fmt.Sprintf("the speaker accepts at most %d queries of this kind per second. Try again in a moment", queriesPerSecond)
 		return status
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
 	answer, err := handler.answer(ctx, question.Parameters)

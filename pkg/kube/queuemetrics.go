@@ -54,6 +54,7 @@ func NewQueueMetrics(registry prometheus.Registerer) (*QueueMetrics, error) {
 			Buckets: queueBuckets(),
 		}, label),
 	}
+
 	for _, c := range []prometheus.Collector{
 		m.depth, m.unfinished, m.longest, m.adds, m.retries, m.latency, m.work,
 	} {

@@ -46,6 +46,7 @@ func (p *retryTransport) RoundTrip(request *http.Request) (*http.Response, error
 	if !isWatch(request) {
 		return response, err
 	}
+
 	ctx := request.Context()
 	for backoff := p.backoff; err != nil && isConnectionError(err); {
 		if !p.disconnected.Swap(true) {
@@ -64,6 +65,7 @@ func (p *retryTransport) RoundTrip(request *http.Request) (*http.Response, error
 	if err != nil {
 		return nil, err
 	}
+
 	if p.disconnected.Swap(false) {
 		klog.FromContext(ctx).Info("API server is reachable again, watches continue", "host",
 			request.URL.Host)
