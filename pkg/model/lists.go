@@ -16,6 +16,7 @@ func Pairs[T any](a, b []T, compare func(a, b T) int) iter.Seq2[[]T, []T] {
 			if len(a) > 0 && len(b) > 0 {
 				order = compare(a[0], b[0])
 			}
+
 			fromA, fromB := a[:0], b[:0]
 			if order <= 0 {
 				fromA, a = a[:1], a[1:]

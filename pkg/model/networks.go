@@ -41,6 +41,7 @@ func Merge(prefixes []netip.Prefix, ipv4 bool) []netip.Prefix {
 		}
 	}
 	slices.SortFunc(sorted, netip.Prefix.Compare) // a prefix sorts before the prefixes that it contains
+
 	var merged []netip.Prefix
 	for _, p := range sorted {
 		if n := len(merged); n > 0 && merged[n-1].Overlaps(p) {

@@ -89,6 +89,7 @@ func RealServerConflict(vip *v1alpha1.VIP) string {
 	if vip == nil {
 		return ""
 	}
+
 	var servers []string
 	for i := range vip.Spec.Frontends {
 		if f := &vip.Spec.Frontends[i]; HasRealServers(f) {
@@ -99,6 +100,7 @@ func RealServerConflict(vip *v1alpha1.VIP) string {
 	if len(servers) == 0 || err != nil {
 		return ""
 	}
+
 	remedy := realServerAnswersNDP
 	if addr.Is4() {
 		remedy = realServerAnswersARP
