@@ -36,12 +36,14 @@ func (c *Content) CheckCertificates(ctx context.Context) []sysctl.Finding {
 	if len(servers) == 0 {
 		return nil
 	}
+
 	certificates, errs := make([]*x509.Certificate, len(servers)), make([]error, len(servers))
 	var work sync.WaitGroup
 	for i, server := range servers {
 		work.Go(func() { certificates[i], errs[i] = readCertificate(ctx, server.backend) })
 	}
 	work.Wait()
+
 	var invalid, unread []string
 	for i, server := range servers {
 		if errs[i] != nil {
@@ -50,6 +52,7 @@ func (c *Content) CheckCertificates(ctx context.Context) []sysctl.Finding {
 			invalid = append(invalid, fmt.Sprintf("the certificate of %s does not include %s", server.backend, server.vip))
 		}
 	}
+
 	finding := sysctl.Finding{
 		What: "certificates", State: sysctl.OK, Detail: strings.Join(slices.Concat(invalid, unread), "; "),
 		Why: "clients connect to the API server through the VIP, so its certificate must include the VIP",
@@ -75,6 +78,7 @@ func (c *Content) apiServers() (servers []apiServer) {
 			if !usesTLS || f.Backends == nil || f.Backends.Kind != v1alpha1.BackendNodes {
 				continue
 			}
+
 			hasHealthPath := slices.Contains([]string{"/readyz", "/livez"}, f.HealthCheck.Path)
 			for _, backend := range c.backendsOf(f) {
 				server := apiServer{addr, backend}

@@ -43,6 +43,7 @@ func (c *Content) findLeftoverVIPs(own []netip.Addr, unannounced map[string][]ne
 			}
 		}
 	}
+
 	if len(found) == 0 {
 		return nil
 	}

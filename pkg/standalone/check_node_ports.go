@@ -48,6 +48,7 @@ func (c *Content) findNodePorts(
 		if mayHold := lbyaml.HostFilter(c.Order[vip.Name]).Includes(own); !mayHold {
 			continue
 		}
+
 		addr := netip.MustParseAddr(vip.Spec.Address)
 		for _, frontend := range vip.Spec.Frontends {
 			backends := c.backendsOf(frontend)
@@ -58,6 +59,7 @@ func (c *Content) findNodePorts(
 			if i < 0 || asksForDSR(frontend) {
 				continue
 			}
+
 			backend, name := backends[i], netip.AddrPortFrom(addr, uint16(frontend.Port))
 			finding := sysctl.Finding{
 				What: "frontend " + name.String(), Why: "the host that holds a VIP cannot forward to its own NodePorts and hostPorts",
@@ -88,6 +90,7 @@ func (c *Content) backendsOf(f v1alpha1.Frontend) (backends []netip.AddrPort) {
 	if f.Backends == nil {
 		return nil
 	}
+
 	port := uint16(cmp.Or(f.Backends.Port, f.Port))
 	for _, text := range f.Backends.Addresses {
 		if backend, err := netip.ParseAddrPort(text); err == nil {
@@ -96,6 +99,7 @@ func (c *Content) backendsOf(f v1alpha1.Frontend) (backends []netip.AddrPort) {
 			backends = append(backends, netip.AddrPortFrom(addr, port))
 		}
 	}
+
 	if f.Backends.Kind != v1alpha1.BackendNodes {
 		return backends
 	}

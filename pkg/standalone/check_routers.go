@@ -32,6 +32,7 @@ func (c *Content) findRouters(own []netip.Addr, route routeLookup) (findings []s
 	if this < 0 {
 		return nil
 	}
+
 	for i, peer := range c.Hosts {
 		if i == this || !c.shareElection(c.Hosts[this], peer) {
 			continue

@@ -64,6 +64,7 @@ func nodesOf(hosts []lbyaml.Host, self string, own []netip.Addr) []*corev1.Node 
 			Status: corev1.NodeStatus{Conditions: []corev1.NodeCondition{ready}},
 		}
 	}
+
 	this := node(self)
 	nodes := []*corev1.Node{this}
 	for _, host := range hosts {
@@ -77,6 +78,7 @@ func nodesOf(hosts []lbyaml.Host, self string, own []netip.Addr) []*corev1.Node 
 				corev1.NodeAddress{Type: corev1.NodeInternalIP, Address: addr.String()})
 		}
 	}
+
 	slices.SortFunc(nodes, func(a, b *corev1.Node) int { return cmp.Compare(a.Name, b.Name) })
 	return nodes
 }

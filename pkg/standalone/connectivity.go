@@ -109,6 +109,7 @@ func (h *Host) wayTo(file *Content, vip *v1alpha1.VIP, ineligible []IneligibleHo
 	if !refused {
 		way.Holder, _ = h.Elector.Holder(vip.Name)
 	}
+
 	switch {
 	case refused:
 		way.Verdict = verdict

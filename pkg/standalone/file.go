@@ -80,6 +80,7 @@ func parse(path string, raw []byte) (*Content, error) {
 		}
 		content.Notes, text = notes, converted
 	}
+
 	var err error
 	content.HostFile, err = lbyaml.ParseHostFile(name, text)
 	if err != nil {
@@ -90,6 +91,7 @@ func parse(path string, raw []byte) (*Content, error) {
 	if !isAlive {
 		content.Notes = content.HostFile.Notes
 	}
+
 	content.Digest, err = digest(*content.HostFile)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
@@ -104,6 +106,7 @@ func digest(file lbyaml.HostFile) (string, error) {
 		vips[i].Spec.Interfaces = nil
 	}
 	file.VIPs = vips
+
 	file.Peers = slices.Clone(file.Peers)
 	for i, peer := range file.Peers {
 		file.Peers[i] = peer.DeepCopy()
@@ -114,6 +117,7 @@ func digest(file lbyaml.HostFile) (string, error) {
 			spec.Addresses[j] = v1alpha1.RouterAddress(address)
 		}
 	}
+
 	meaning, err := json.Marshal(file)
 	sum := sha256.Sum256(meaning)
 	return hex.EncodeToString(sum[:4]), err

@@ -106,6 +106,7 @@ func (r *Reloader) reload(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
+
 	r.seen, r.refused = textOrError(raw, err), nil
 	if err == nil {
 		err = r.accept(ctx, raw)
@@ -114,6 +115,7 @@ func (r *Reloader) reload(ctx context.Context) error {
 		}
 	}
 	r.rejection.Store(verdict{err})
+
 	logger := klog.FromContext(ctx).WithValues("file", r.running.Path)
 	if err != nil {
 		logger.Error(err, "Cannot reload the configuration file, keeping the last valid configuration")

@@ -78,6 +78,7 @@ func NewChecks(report func(map[string]leaseless.Report)) *Checks {
 func (c *Checks) Set(file *lbyaml.HostFile, own []netip.Addr) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	before := c.runners
 	c.runners = map[string]*runner{}
 	c.vips = map[string]checkedVIP{}
@@ -88,11 +89,13 @@ func (c *Checks) Set(file *lbyaml.HostFile, own []netip.Addr) {
 		}
 		c.vips[name] = vip
 	}
+
 	for key, r := range before {
 		if c.runners[key] == nil && r.stop != nil {
 			r.stop()
 		}
 	}
+
 	c.publish()
 	model.Wake(c.changed)
 }
@@ -129,6 +132,7 @@ func (c *Checks) Run(ctx context.Context) {
 			return
 		case <-c.changed:
 		}
+
 		c.mu.Lock()
 		for _, r := range c.runners {
 			if r.stop == nil {
@@ -207,6 +211,7 @@ func (v checkedVIP) report() leaseless.Report {
 			}
 		}
 	}
+
 	out.Untested = out.Fault && !slices.ContainsFunc(v.checks, usedCheck.hasFoundFault)
 	out.Priority = min(max(out.Priority, 1), 255)
 	return out

@@ -47,6 +47,7 @@ func prepare(command lbyaml.Command) (program, error) {
 	if err != nil {
 		return program{}, err
 	}
+
 	uid := uint32(os.Geteuid())
 	if out.credential != nil {
 		uid = out.credential.Uid
@@ -70,6 +71,7 @@ func scriptsOf(args []string) (scripts []string) {
 	if !isInterpreter(args[0]) {
 		return nil
 	}
+
 	for i, arg := range args[1:] {
 		isShellLine := args[i] == "-c"
 		if isShellLine {
@@ -80,6 +82,7 @@ func scriptsOf(args []string) (scripts []string) {
 		if filepath.IsAbs(arg) {
 			path, err = arg, nil
 		}
+
 		if err == nil {
 			scripts = append(scripts, path)
 		}
@@ -116,10 +119,12 @@ func asUser(text string) (program, error) {
 	if err != nil {
 		return program{}, err
 	}
+
 	out := program{env: []string{"PATH=" + searchPath, "HOME=" + account.HomeDir, "USER=" + account.Username}}
 	if account.Uid == own && !hasGroup {
 		return out, nil
 	}
+
 	if !hasGroup {
 		group = account.Gid
 	} else if found, err := user.LookupGroup(group); err == nil {
@@ -159,11 +164,13 @@ func run(ctx context.Context, command lbyaml.Command, output *os.File) error {
 	if err != nil {
 		return startError{err}
 	}
+
 	if command.Timeout > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, command.Timeout)
 		defer cancel()
 	}
+
 	cmd := exec.CommandContext(ctx, found.path, command.Args[1:]...)
 	cmd.Dir = "/"
 	cmd.Env = found.env
@@ -171,6 +178,7 @@ func run(ctx context.Context, command lbyaml.Command, output *os.File) error {
 	cmd.Stderr = output
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Credential: found.credential}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+
 	if err := cmd.Start(); err != nil {
 		return startError{found.withRemedy(err)}
 	}

@@ -82,6 +82,7 @@ func (n *Notifier) Set(file *lbyaml.HostFile, own []netip.Addr) {
 	if n.vips == nil {
 		n.vips = map[string]*notifiedVIP{}
 	}
+
 	failovers := failoversOf(file, own)
 	for name, failover := range failovers {
 		if n.vips[name] == nil && len(failover.Notify) > 0 {
@@ -89,6 +90,7 @@ func (n *Notifier) Set(file *lbyaml.HostFile, own []netip.Addr) {
 			n.vips[name] = &notifiedVIP{address: addr.String()}
 		}
 	}
+
 	for name, vip := range n.vips {
 		hosts := lbyaml.HostFilter(file.Order[name])
 		vip.removed = len(hosts) == 0 || !hosts.Includes(own)
@@ -138,6 +140,7 @@ func (n *Notifier) look(ctx context.Context, stateOf func(vip string) lbyaml.Sta
 			vip.enter(klog.FromContext(ctx), state, n.Priority(name))
 		}
 		n.updatePromoted(name, vip)
+
 		switch {
 		case vip.busy:
 		case len(vip.waiting) > 0:
@@ -181,6 +184,7 @@ func (v *notifiedVIP) enter(logger klog.Logger, state lbyaml.State, priority int
 	v.state = state
 	values := strings.NewReplacer("$(STATE)", string(state), "$(VIP)", v.address, "$(PRIORITY)", strconv.Itoa(priority))
 	next := change{state: state}
+
 	for _, notification := range v.notifications {
 		if !slices.Contains(notification.States, state) {
 			continue
@@ -193,6 +197,7 @@ func (v *notifiedVIP) enter(logger klog.Logger, state lbyaml.State, priority int
 		notification.Command = command
 		next.commands = append(next.commands, notification)
 	}
+
 	if len(next.commands) > 0 {
 		v.waiting = append(v.waiting, next)
 	}
@@ -233,6 +238,7 @@ func (n *Notifier) runChange(ctx context.Context, vip *notifiedVIP, c change) {
 			tell()
 		}
 	}
+
 	// Give the background commands time to finish before the next state change. States other than Master get more time:
 	// when fairlead-lb starts, the state Master follows Backup within a second, and a Backup script that stops a server
 	// must not finish after the Master script that starts it.

@@ -67,10 +67,12 @@ func checkPermissions(path string, uid uint32) error {
 		}
 		path = dir + "/" + path
 	}
+
 	dir, rest := "/", strings.Split(path, "/")
 	for links := 0; len(rest) > 0; {
 		next := filepath.Join(dir, rest[0])
 		rest = rest[1:]
+
 		info, err := os.Lstat(next)
 		if err != nil {
 			return fmt.Errorf("cannot check the permissions of %s: %w", path, err)
@@ -82,6 +84,7 @@ func checkPermissions(path string, uid uint32) error {
 			dir = next
 			continue
 		}
+
 		links++
 		target, err := os.Readlink(next)
 		if err != nil || links > maxSymlinks {

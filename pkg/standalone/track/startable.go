@@ -38,6 +38,7 @@ func deniesExecution(path string, user *syscall.Credential) bool {
 	if user == nil || user.Uid == 0 {
 		return false
 	}
+
 	info, err := os.Stat(path)
 	if err != nil {
 		return false
@@ -45,6 +46,7 @@ func deniesExecution(path string, user *syscall.Credential) bool {
 	if _, err := syscall.Getxattr(path, "system.posix_acl_access", nil); err == nil {
 		return false // an ACL may allow the user, whatever the permission bits say
 	}
+
 	needed := fs.FileMode(0o001)
 	switch stat := info.Sys().(*syscall.Stat_t); {
 	case stat.Uid == user.Uid:
@@ -77,6 +79,7 @@ func checkFirstLine(path string) error {
 	if !isScript {
 		return nil
 	}
+
 	line, _, _ := strings.Cut(text, "\n")
 	line, hasMark := strings.CutPrefix(line, "#!")
 	words := strings.Fields(line)
@@ -86,6 +89,7 @@ func checkFirstLine(path string) error {
 	if strings.HasSuffix(line, "\r") {
 		return fmt.Errorf("%s has Windows line endings. Run dos2unix %[1]s", path)
 	}
+
 	// A relative interpreter path is resolved from /, which is the working directory of commands.
 	name := filepath.Join("/", words[0])
 	searchesPath := filepath.Base(name) == "env" && len(words) == 2

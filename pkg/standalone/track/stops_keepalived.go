@@ -63,6 +63,7 @@ func FindStops(file *lbyaml.HostFile, own []netip.Addr) (stops []Stop) {
 			}
 		}
 	}
+
 	for _, command := range Commands(file, own) {
 		moves, isCheck := movesByFailing[command.Place]
 		program, _ := findProgram(command.Args[0]) // CheckCommands reports the error
@@ -71,6 +72,7 @@ func FindStops(file *lbyaml.HostFile, own []netip.Addr) (stops []Stop) {
 			if !isScript {
 				continue
 			}
+
 			runsStop, thenFails := findStop(text)
 			if runsStop || keepalived.StopPattern.MatchString(text) {
 				needsScript := func(vip lbyaml.Failover) bool { return !hasCheckOfSameServer(vip, text) }
