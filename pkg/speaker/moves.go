@@ -170,7 +170,7 @@ func (m *moves) handoverAddress(peer election.PeerStatus, vip netip.Addr, linkNa
 	return netip.Addr{}, false
 }
 
-// beforeApply records which VIPs are moving to other nodes, and returns the state to write to the kernel.
+// beforeApply returns the state to write to the kernel.
 func (m *moves) beforeApply(p *pass) model.NodeState {
 	state := p.result.State
 	state.VIPs = m.handovers.WithoutUnreachableBackends(state.VIPs)

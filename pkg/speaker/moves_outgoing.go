@@ -20,9 +20,9 @@ const (
 	newHolderARPTimeout, newHolderPollInterval, newHolderPollTimeout = 1500 * time.Millisecond, 500 * time.Millisecond, 10 * time.Second
 )
 
-// vipMoveToOtherNode describes the period in which a VIP is still on this node while its clients are moving to another
+// outgoingMove describes the period in which a VIP is still on this node while its clients are moving to another
 // node. The zero value means that the VIP is not moving.
-type vipMoveToOtherNode struct {
+type outgoingMove struct {
 	startedAt time.Time
 	// isBGPMove is true if routers are switching to another node, and false for a transfer in Layer 2 mode.
 	isBGPMove bool
@@ -32,13 +32,13 @@ type vipMoveToOtherNode struct {
 	tickled *atomic.Bool
 }
 
-func (d vipMoveToOtherNode) hasTickledClients() bool { return d.tickled != nil && d.tickled.Load() }
+func (d outgoingMove) hasTickledClients() bool { return d.tickled != nil && d.tickled.Load() }
 
-func (d vipMoveToOtherNode) inProgress() bool { return !d.startedAt.IsZero() }
+func (d outgoingMove) inProgress() bool { return !d.startedAt.IsZero() }
 
 // delayUntilNextCheck returns the time after which the result of expectedUnbindTime may change without any
 // event, or 0.
-func (d vipMoveToOtherNode) delayUntilNextCheck(now time.Time) time.Duration {
+func (d outgoingMove) delayUntilNextCheck(now time.Time) time.Duration {
 	switch waited := now.Sub(d.startedAt); {
 	case d.isBGPMove:
 		return tickle.SlowReplies - waited
@@ -48,10 +48,10 @@ func (d vipMoveToOtherNode) delayUntilNextCheck(now time.Time) time.Duration {
 	return 0
 }
 
-// detectVIPMoveToOtherNode returns the move of a VIP away from this node, whether it is already in progress or starts
+// detectOutgoingMove returns the move of a VIP away from this node, whether it is already in progress or starts
 // now. It returns the zero value if the VIP is not moving. `previous` is the VIP's state after the previous reconcile.
-func detectVIPMoveToOtherNode(previous, current *vipStateRow, now time.Time) vipMoveToOtherNode {
-	known := current.moveToOtherNode.inProgress()
+func detectOutgoingMove(previous, current *vipStateRow, now time.Time) outgoingMove {
+	known := current.move.outgoing.inProgress()
 	onLAN := current.mayBeLeavingThisNode && previous.boundInterface != ""
 	mayLoseRouters := known || previous.candidateNodes != current.candidateNodes || previous.bgpRoute != current.bgpRoute
 	staysRouted := previous.kernelAcceptsBGPTraffic && current.bgpRoute.Served
@@ -59,13 +59,13 @@ func detectVIPMoveToOtherNode(previous, current *vipStateRow, now time.Time) vip
 
 	switch {
 	case !onLAN && !byBGP:
-		return vipMoveToOtherNode{}
+		return outgoingMove{}
 	case known:
-		return current.moveToOtherNode
+		return current.move.outgoing
 	case onLAN || !previous.bgpRoute.IsOutranked(previous.candidateNodes):
-		return vipMoveToOtherNode{startedAt: now, isBGPMove: !onLAN}
+		return outgoingMove{startedAt: now, isBGPMove: !onLAN}
 	}
-	return vipMoveToOtherNode{}
+	return outgoingMove{}
 }
 
 // expectedUnbindTime returns when this node expects to remove a VIP that is moving to another node. It returns the zero time
@@ -75,7 +75,7 @@ func detectVIPMoveToOtherNode(previous, current *vipStateRow, now time.Time) vip
 // because another node has it too, the removal comes slightly sooner: after election.Timing.TransferMin and one ARP or
 // NDP probe.
 func (r *vipStateRow) expectedUnbindTime(now, newHolderARPAt time.Time, locator vipLocator) time.Time {
-	d := r.moveToOtherNode
+	d := r.move.outgoing
 	switch {
 	// A cordoned node may never withdraw its route, because it only makes the route less preferred. So tickles also begin
 	// once the backends have had time to send their pending replies.
@@ -93,10 +93,10 @@ func (r *vipStateRow) expectedUnbindTime(now, newHolderARPAt time.Time, locator 
 // storeSnapshotOfVIPMoves lets other goroutines see which VIPs are moving away from this node. Tickles must stop before a
 // VIP is removed from the kernel, so the snapshot of `commit`, which runs afterwards, would come too late.
 func (t *vipStateTable) storeSnapshotOfVIPMoves() {
-	moves := map[netip.Addr]vipMoveToOtherNode{}
+	moves := map[netip.Addr]outgoingMove{}
 	for _, r := range t.oldAndNewRows() {
-		if r.moveToOtherNode.inProgress() {
-			moves[r.addr] = r.moveToOtherNode
+		if r.move.outgoing.inProgress() {
+			moves[r.addr] = r.move.outgoing
 		}
 	}
 	t.snapshotOfMovesByVIP.Store(&moves)
@@ -104,9 +104,9 @@ func (t *vipStateTable) storeSnapshotOfVIPMoves() {
 
 // vipMoveFromSnapshot returns the move of a VIP to another node, as storeSnapshotOfVIPMoves last stored it. It returns
 // the zero value if the VIP is not moving. Any goroutine may call it.
-func (t *vipStateTable) vipMoveFromSnapshot(vip netip.Addr) vipMoveToOtherNode {
+func (t *vipStateTable) vipMoveFromSnapshot(vip netip.Addr) outgoingMove {
 	if moves := t.snapshotOfMovesByVIP.Load(); moves != nil {
 		return (*moves)[vip]
 	}
-	return vipMoveToOtherNode{}
+	return outgoingMove{}
 }

@@ -12,7 +12,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/plan/vipinfo"
 )
 
-// This file fills the column `move`. The planner, the handovers, the tickles and the reboot blockers only read it.
+// This file fills the column `move`, which the planner, the handovers, the tickles and the reboot blockers read. That takes
+// three steps of a reconcile, because the plan needs the arrivals, may end a route, and only the kernel knows about a removal.
 
 // successorKnownWithin is how long after the removal of a VIP its handover may still start. A node without a carrier removes
 // the VIP before it transfers it.
@@ -29,6 +30,8 @@ type move struct {
 	// absence is that of the old holder. It matters only after a failover.
 	absence handover.Absence
 
+	// outgoing is set while this node still serves the VIP, and its clients move to another node.
+	outgoing outgoingMove
 	// link is the interface on which the VIP was bound. It is set from the start of a departure until the new holder is known,
 	// or until successorKnownWithin after unboundAt.
 	link      string
@@ -80,6 +83,14 @@ func (m *moves) absenceOf(old election.PeerStatus, now time.Time) handover.Absen
 		awayFor = math.MaxInt64
 	}
 	return handover.NewAbsence(old.Node, awayFor, m.config.FailoverTimeout, now)
+}
+
+// recordOutgoingMoves fills the part of the column that depends on the final routes, after the plan.
+func (m *moves) recordOutgoingMoves() {
+	now := time.Now()
+	for was, r := range m.table.oldAndNewRows() {
+		r.move.outgoing = detectOutgoingMove(was, r, now)
+	}
 }
 
 // recordRemovals completes the column for the VIPs that the kernel has just lost.

@@ -113,32 +113,30 @@ func (t *tickles) onGratuitousARP(vip netip.Addr) {
 	}
 }
 
-// beforeDatapathApply records which VIPs are moving to other nodes, and returns the state to write to the kernel. That is
-// `state` plus the removed backends whose clients have not been listed yet.
+// beforeDatapathApply returns the state to write to the kernel. That is `state` plus the removed backends whose clients have
+// not been listed yet.
 func (t *tickles) beforeDatapathApply(state model.NodeState, requeueAfter func(time.Duration)) model.NodeState {
 	if t == nil {
 		return state
 	}
 
-	t.trackVIPMovesToOtherNodes(time.Now(), requeueAfter)
+	t.notifyOfOutgoingMoves(time.Now(), requeueAfter)
 	vips, again := t.tickler.KeepUntilListed(state.VIPs, state.Handovers)
 	requeueAfter(again)
 	state.VIPs = vips
 	return state
 }
 
-// trackVIPMovesToOtherNodes records for each VIP whether it is moving to another node. It tells the tickler about
-// the move as soon as tickles may be sent.
-func (t *tickles) trackVIPMovesToOtherNodes(now time.Time, requeueAfter func(time.Duration)) {
+// notifyOfOutgoingMoves tells the tickler about each VIP that is moving to another node, as soon as tickles may be sent.
+func (t *tickles) notifyOfOutgoingMoves(now time.Time, requeueAfter func(time.Duration)) {
 	// Hold the lock until storeSnapshotOfVIPMoves has run. Otherwise onGratuitousARP could miss a new move, and would
 	// not request a reconcile.
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	maps.DeleteFunc(t.lastGratuitousARPTimeByVIP, func(_ netip.Addr, at time.Time) bool { return now.Sub(at) > gratuitousARPMaxAge })
 
-	for was, r := range t.vipLocator.vipStates.oldAndNewRows() {
-		r.moveToOtherNode = detectVIPMoveToOtherNode(was, r, now)
-		if !r.moveToOtherNode.inProgress() || r.moveToOtherNode.reportedVIPMoved {
+	for _, r := range t.vipLocator.vipStates.oldAndNewRows() {
+		if !r.move.outgoing.inProgress() || r.move.outgoing.reportedVIPMoved {
 			continue
 		}
 
@@ -146,10 +144,10 @@ func (t *tickles) trackVIPMovesToOtherNodes(now time.Time, requeueAfter func(tim
 			t.notifyVIPMoved(r, until)
 			continue
 		}
-		if r.moveToOtherNode.isBGPMove {
+		if r.move.outgoing.isBGPMove {
 			t.notifyTrafficDiverted(r)
 		}
-		requeueAfter(r.moveToOtherNode.delayUntilNextCheck(now))
+		requeueAfter(r.move.outgoing.delayUntilNextCheck(now))
 	}
 	t.vipLocator.vipStates.storeSnapshotOfVIPMoves()
 }
@@ -157,8 +155,8 @@ func (t *tickles) trackVIPMovesToOtherNodes(now time.Time, requeueAfter func(tim
 // notifyTrafficDiverted tells the tickler that client packets for a VIP now reach another node. It does
 // so once for each move of the VIP.
 func (t *tickles) notifyTrafficDiverted(r *vipStateRow) {
-	if !r.moveToOtherNode.reportedTrafficDiverted {
-		r.moveToOtherNode.reportedTrafficDiverted = true
+	if !r.move.outgoing.reportedTrafficDiverted {
+		r.move.outgoing.reportedTrafficDiverted = true
 		t.tickler.Diverted(r.planOrEmpty().State)
 	}
 }
@@ -167,7 +165,7 @@ func (t *tickles) notifyTrafficDiverted(r *vipStateRow) {
 // remove the VIP.
 func (t *tickles) notifyVIPMoved(r *vipStateRow, expectedRemoval time.Time) {
 	t.notifyTrafficDiverted(r)
-	move := &r.moveToOtherNode
+	move := &r.move.outgoing
 	move.reportedVIPMoved = true
 	move.tickled = &atomic.Bool{}
 	t.tickler.Moved(tickle.Move{VIP: r.planOrEmpty().State, Since: move.startedAt, Until: expectedRemoval, Tickled: move.tickled})
@@ -186,7 +184,7 @@ func (t *tickles) afterDatapathApply(changed vipStateChanges) {
 		case !t.hasApplied && t.tickler.Keeps(c.after.addr): // the connections continue
 		case !t.hasApplied && !c.after.vip.Spec.ByBGP(): // the previous speaker may have had any VIP
 			lost = append(lost, c.after.planOrEmpty().State)
-		case c.before.boundInterface != "" && !c.before.moveToOtherNode.hasTickledClients():
+		case c.before.boundInterface != "" && !c.before.move.outgoing.hasTickledClients():
 			lost = append(lost, c.before.planOrEmpty().State)
 		case c.before.isServedByThisNode():
 			released = append(released, c.before.planOrEmpty().State)
@@ -206,9 +204,9 @@ func (t *tickles) beforeWithdrawingAllBGPRoutes() {
 
 	now := time.Now()
 	for _, r := range t.vipLocator.vipStates.oldAndNewRows() {
-		if r.kernelAcceptsBGPTraffic && !r.moveToOtherNode.reportedVIPMoved {
-			r.moveToOtherNode.startedAt = now
-			r.moveToOtherNode.isBGPMove = true
+		if r.kernelAcceptsBGPTraffic && !r.move.outgoing.reportedVIPMoved {
+			r.move.outgoing.startedAt = now
+			r.move.outgoing.isBGPMove = true
 			t.notifyVIPMoved(r, now.Add(routing.WithdrawGrace))
 		}
 	}
@@ -224,7 +222,7 @@ func (t *tickles) beforeRemovingVIPs(kept map[string]bool) {
 
 	t.allVIPsWithdrawn.Store(true)
 	for _, r := range t.vipLocator.vipStates.oldAndNewRows() {
-		r.moveToOtherNode = vipMoveToOtherNode{}
+		r.move.outgoing = outgoingMove{}
 	}
 	t.vipLocator.vipStates.storeSnapshotOfVIPMoves()
 

@@ -52,8 +52,8 @@ func TestClientsAreTickledOnceAnotherNodeServes(t *testing.T) {
 		if test.heard {
 			heardAt = now
 		}
-		r.moveToOtherNode = detectVIPMoveToOtherNode(&test.was, r, now)
-		if got := r.moveToOtherNode.inProgress() &&
+		r.move.outgoing = detectOutgoingMove(&test.was, r, now)
+		if got := r.move.outgoing.inProgress() &&
 			!r.expectedUnbindTime(now.Add(test.after), heardAt, serving).IsZero(); got != test.want {
 			t.Errorf("%s: clients are tickled: %t, want %t", name, got, test.want)
 		}
@@ -72,8 +72,8 @@ func TestTicklesOnTheLANEndWithTheAnnounceTime(t *testing.T) {
 		"a transfer after a stall":       {false, -time.Second, false},
 		"a route needs no announce time": {true, -time.Second, true},
 	} {
-		move := vipMoveToOtherNode{startedAt: time.Now(), isBGPMove: test.routed}
-		rows := &vipStateTable{currentRows: []*vipStateRow{{addr: vip, moveToOtherNode: move}}, rowsAtLastCommit: []*vipStateRow{noRow}}
+		outgoing := outgoingMove{startedAt: time.Now(), isBGPMove: test.routed}
+		rows := &vipStateTable{currentRows: []*vipStateRow{{addr: vip, move: move{outgoing: outgoing}}}, rowsAtLastCommit: []*vipStateRow{noRow}}
 		rows.storeSnapshotOfVIPMoves()
 
 		follower := &tickles{

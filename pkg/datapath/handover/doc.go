@@ -26,7 +26,7 @@
 //  3. At 1 s the old holder runs again. Its kernel still has the VIP and the connections, so it serves the passed packets.
 //     Within a tick of 0.25 s, the new holder notices that its speaker responds (findReturns). The handover is now serving.
 //  4. The old holder learns of the revocation, and gives the VIP up. It keeps the connections (updateKeeping), unconfirmed
-//     until the new holder's heartbeat lists the VIP. It also tickles its clients (tickles in package speaker), so that an
+//     until the new holder's heartbeat lists the VIP. It also tickles its clients (Tickler.Moved or Tickler.Lost), so that an
 //     idle client sends a packet, from which the new holder learns of its connection.
 //  5. The new holder probes the path for each such client (nextProbes), and resets a client whose probes get no answer within
 //     2 s. The old holder tickles the clients once more if none of their packets has arrived after 2.5 s (remindAfter).
