@@ -145,7 +145,8 @@ type kernel struct {
 	addresses *netif.Fake
 	counters  *kernelCounters
 	// tableDeleted says that another program has deleted the table, and no speaker has restored it.
-	tableDeleted atomic.Bool
+	tableDeleted       atomic.Bool
+	flushedPodsPrinted int
 
 	connections *connectionTable
 	handovers   *handoverSets
