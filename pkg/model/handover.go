@@ -143,7 +143,8 @@ func (v *VIP) dependsOnHolder(service VirtualService) bool {
 		_, seesVIP := slices.BinarySearchFunc(v.SNATs, SNAT{VIP: v.Addr, Proto: TCP, Backend: b.Addr, Source: FromVIP}, SNAT.Compare)
 		return seesVIP || b.Forwarding != Masquerade
 	}
-	return !isTransparent && !isRelayed && !v.UsesServiceProxy(service.Frontend) && !slices.ContainsFunc(service.Backends, survives)
+	isProxied := isRelayed || v.UsesServiceProxy(service.Frontend)
+	return !isTransparent && !isProxied && !slices.ContainsFunc(service.Backends, survives)
 }
 
 // HandoverReport is what a speaker publishes about its handovers. Each side of a handover ends it if the other side

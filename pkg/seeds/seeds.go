@@ -49,7 +49,8 @@ func From(t testing.TB, first, count uint64, kept ...uint64) iter.Seq[uint64] {
 func play(t testing.TB, seed uint64, yield func(uint64) bool) (more bool) {
 	failedBefore, returned := t.Failed(), false
 	defer func() { // also runs after t.Fatal and after a panic
-		if !returned && !t.Skipped() || t.Failed() && !failedBefore {
+		wasAborted := !returned && !t.Skipped()
+		if wasAborted || (t.Failed() && !failedBefore) {
 			t.Log(HowToRepeat(t, seed))
 		}
 	}()

@@ -21,8 +21,8 @@ func (g GatewayAddress) Parse() (addr netip.Addr, network netip.Prefix, err erro
 	} else {
 		addr, _ = netip.ParseAddr(string(g)) // an invalid address is no unicast address
 	}
-	linkLocal := addr.IsLinkLocalUnicast()
-	if addr.Is4In6() || !linkLocal && (!addr.IsGlobalUnicast() || addr.Zone() != "") {
+	isUnicast := addr.IsLinkLocalUnicast() || (addr.IsGlobalUnicast() && addr.Zone() == "")
+	if addr.Is4In6() || !isUnicast {
 		return netip.Addr{}, netip.Prefix{}, fmt.Errorf("%q is not a valid router address. Use a form such as 192.0.2.1, 192.0.2.1/24, "+
 			"2001:db8::1 or fe80::1%%eth1", string(g))
 	}

@@ -188,7 +188,7 @@ func (s *clients) judge(answered map[uint32]bool, hasWaited bool) (hasLostPath b
 			s.failed = append(s.failed, c.client)
 			hasLostClient = hasLostClient || c.wasProven
 		default:
-			isSuspect = isSuspect || c.wasProven && c.sent == suspectAfter
+			isSuspect = isSuspect || (c.wasProven && c.sent == suspectAfter)
 			pending = append(pending, c)
 		}
 	}

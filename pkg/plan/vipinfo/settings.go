@@ -92,7 +92,8 @@ func UsesLocalTunnels(vip *v1alpha1.VIP) bool {
 	for i := range vip.Spec.Frontends {
 		f := &vip.Spec.Frontends[i]
 		// With these settings, a node with a ready pod may not serve the VIP.
-		hasFewerNodes := f.Egress != nil || f.NeedsHeader() || (vip.Spec.WithdrawWithoutBackends && f.HealthCheck != nil)
+		mayWithdraw := vip.Spec.WithdrawWithoutBackends && f.HealthCheck != nil
+		hasFewerNodes := f.Egress != nil || f.NeedsHeader() || mayWithdraw
 		// The service proxy drops connections on a node without pods.
 		isTransparent := f.Forwarding == v1alpha1.ForwardTransparent && f.InternalTraffic != v1alpha1.InternalServiceProxy
 		lacksTunnels := NeedsLocalPods(f) && !isTransparent
