@@ -6,6 +6,8 @@ import (
 	"net/netip"
 	"slices"
 
+	"k8s.io/klog/v2"
+
 	"github.com/fairlead/fairlead/pkg/datapath/nftables"
 	"github.com/fairlead/fairlead/pkg/model"
 )
@@ -193,7 +195,7 @@ func (s *applyStep) readOwnedAndSetSysctls(ctx context.Context) error {
 		}
 		pods, err := s.kernel.Table.EgressPods()
 		if err != nil {
-			return fmt.Errorf("read which pods have egress: %w", err)
+			klog.FromContext(ctx).Error(err, "Cannot read which pods had egress, so their UDP flows may keep a VIP that has moved as source IP")
 		}
 
 		s.inheritEgress(pods)

@@ -234,6 +234,7 @@ type podAddressOwnership struct {
 func (e *podIPReuseDetector) update(kernel datapath.Kernel, readyByPodIP map[netip.Addr]bool) {
 	before := e.ownershipByPodIP
 	*e = podIPReuseDetector{ownershipByPodIP: map[netip.Addr]podAddressOwnership{}}
+	podsWithEgress := sync.OnceValues(func() ([]netip.Addr, error) { return kernel.Table.EgressPods() })
 
 	for addr, ready := range readyByPodIP {
 		pod, known := before[addr]
@@ -243,7 +244,7 @@ func (e *podIPReuseDetector) update(kernel datapath.Kernel, readyByPodIP map[net
 		// nftables already has an egress rule for the address. That rule survives a restart of the speaker. It does not
 		// survive a reboot, after which the address may belong to another pod.
 		case before == nil && !ready:
-			withEgress, _ := kernel.Table.EgressPods()
+			withEgress, _ := podsWithEgress()
 			pod.stillOwnsAddress = model.Has(withEgress, addr)
 		case !known || becameReady:
 			pod = podAddressOwnership{stillOwnsAddress: true}
