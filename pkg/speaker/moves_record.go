@@ -55,6 +55,7 @@ func (m *moves) recordMoves(p *pass) {
 
 		switch {
 		case r.staysOnThisNode():
+			r.move.link = ""
 		case was.boundInterface != "":
 			r.move.link = was.boundInterface
 		case p.now.Sub(r.move.unboundAt) > successorKnownWithin, !was.heldByThisNode && was.move.holders.From == m.config.Node:
@@ -96,14 +97,11 @@ func (m *moves) recordOutgoingMoves() {
 // recordRemovals completes the column for the VIPs that the kernel has just lost.
 func (m *moves) recordRemovals(p *pass) {
 	for was, r := range m.table.oldAndNewRows() {
-		if *was == *r {
-			continue
-		}
 		c := vipStateChange{was, r}
 		if c.unbinds() {
 			r.move.unboundAt = p.now
 		}
-		if c.leavesLateReplies() {
+		if p.synced && c.leavesLateReplies() {
 			r.move.lateRepliesUntil = p.now.Add(tickle.SlowReplies)
 		}
 	}
@@ -136,9 +134,21 @@ func (c vipStateChange) unbinds() bool {
 // leavesLateReplies reports whether the clients of a VIP have just moved to other nodes, although only this node can
 // deliver the replies that they wait for. That is the case with BGP and with the service proxy.
 func (c vipStateChange) leavesLateReplies() bool {
-	isOutranked := func(r *vipStateRow) bool { return r.bgpRoute.IsOutranked(r.candidateNodes) }
+	return (c.losesRouters() || c.unbindsServiceProxy()) && !vipinfo.ConnectionsSurviveMove(c.after.vip)
+}
+
+func (c vipStateChange) losesRouters() bool {
+	was, r := c.before, c.after
+	if !was.kernelAcceptsBGPTraffic || (was.candidateNodes == r.candidateNodes && was.bgpRoute == r.bgpRoute) {
+		return false
+	}
+	return !was.bgpRoute.IsOutranked(was.candidateNodes) && r.bgpRoute.IsOutranked(r.candidateNodes)
+}
+
+func (c vipStateChange) unbindsServiceProxy() bool {
+	if !c.unbinds() {
+		return false
+	}
 	state := c.before.planOrEmpty().State
-	leavesServiceProxy := c.unbinds() && state != nil && len(state.ServiceProxyFrontends) > 0
-	losesRouters := c.before.kernelAcceptsBGPTraffic && !isOutranked(c.before) && isOutranked(c.after)
-	return (leavesServiceProxy || losesRouters) && !vipinfo.ConnectionsSurviveMove(c.after.vip)
+	return state != nil && len(state.ServiceProxyFrontends) > 0
 }

@@ -16,8 +16,8 @@
 //
 // # When a holder pauses
 //
-// A virtual machine with VIPs stands still for a second. The times are for the default failoverTimeout of 0.4 s, and count from
-// the last sign of life. Until the revocation, the pause looks like a loss of power (package election).
+// A virtual machine with VIPs stands still for a second. The first times are for the default failoverTimeout of 0.4 s, and count
+// from the last sign of life. Until the revocation, the pause looks like a loss of power (package election).
 //
 //  1. At 0.4 s a peer revokes the holder, and a standby gets the VIP. Its speaker records the move and the old holder's
 //     Absence (recordMoves in package speaker), which has the deadline for a return: 2.2 s.
@@ -28,12 +28,13 @@
 //  4. The old holder learns of the revocation, and gives the VIP up. It keeps the connections (updateKeeping), unconfirmed
 //     until the new holder's heartbeat lists the VIP. It also tickles its clients (Tickler.Moved or Tickler.Lost), so that an
 //     idle client sends a packet, from which the new holder learns of its connection.
-//  5. The new holder probes the path for each such client (nextProbes), and resets a client whose probes get no answer within
-//     2 s. The old holder tickles the clients once more if none of their packets has arrived after 2.5 s (remindAfter).
-//  6. Five seconds after its last connection has closed, the old holder forgets the VIP (isFinished), and so its heartbeat
-//     does. The new holder then ends the handover. If connections are still open five minutes after the move, the new holder
-//     lists them (findEnded), lets the kernel reset their packets, and tickles their clients (Applied). The reset that answers
-//     such a client is the last packet of its connection.
+//  5. Once the old holder has rejoined the election, or after 10 s, the new holder probes the path for each such client
+//     (nextProbes). It resets a client whose probes get no answer for 1.5 s. And 2.5 s after it has removed the VIP, a
+//     confirmed old holder tickles the connections of which it has got no packet through the new holder (remindAfter).
+//  6. A second after its last connection has closed, the old holder's heartbeat drops the VIP (Report). Its kernel forgets the
+//     VIP 5 s later (isFinished), and the new holder ends the handover 10 s later.
+//  7. If connections are still open five minutes after the move, the new holder lists them (checkPassing), lets the kernel
+//     reset their packets, and tickles their clients (Applied). The reset that answers such a client is the last packet.
 //
 // If the old holder has not returned at 2.2 s, the new holder resets the connections that it has passed on, and tickles
 // their clients (checkReturns). It cannot know a client that has sent nothing. That client gets its reset when it sends, or
@@ -45,25 +46,29 @@
 // # Phases
 //
 // Each side of a handover has a phase, which only its method enter changes. The new holder starts in waiting if the old
-// holder is silent, and otherwise in serving:
+// holder has failed and is silent, and otherwise in serving. It starts no handover if the deadline has already passed.
 //
 //	from        to           cause
 //	waiting     serving      the old holder's speaker responds
 //	waiting     resetting    the deadline of the Absence has passed
-//	serving     bypassed     the VIP is on its way back to the old holder, or this node has lost it
+//	serving     bypassed     the VIP is moving back to the old holder, or has returned to it
 //	bypassed    serving      that is no longer so
-//	any above   listing      five minutes have passed
-//	serving     listing      the path works for no client, the old holder's heartbeat has lacked the VIP for 10 s, or its
-//	                         speaker has been away for 48 s
+//	any above   listing      five minutes have passed, or after a transfer the old holder has lost its carrier or stopped
+//	                         before it reported any connections
+//	serving     listing      the path works for no client, there are too many clients, the kernel has been unreadable for 2 s,
+//	                         the old holder's heartbeat has lacked the VIP for 10 s, or its speaker has been away for 48 s
 //	listing     resetting    the clients are listed, within a tick
-//	resetting   (removed)    after 8 s
+//	resetting   (removed)    after 8 s, or at once if there were no clients
+//	any         (removed)    this node no longer has the VIP, and no third node passes it the connections
 //
 // The old holder starts in unconfirmed after a failover, and otherwise in confirmed:
 //
 //	from          to           cause
 //	unconfirmed   confirmed    the new holder's heartbeat lists the VIP
-//	any above     (removed)    no connection has been open for 5 s, or the VIP has returned
-//	any above     ending       5 min 10 s have passed, the new holder has failed, no node has held the VIP for 2 s, or the
-//	                           new holder's heartbeat has lacked the VIP for 10 s (48 s while its speaker is away)
+//	any above     (removed)    no connection has been open for 5 s
+//	any above     ending       5 min 10 s have passed, the new holder has failed, no node has held the VIP for 2 s, the VIP has
+//	                           moved on after a port changed its forwarding mode, or the new holder's heartbeat has lacked the
+//	                           VIP for 10 s (48 s while its speaker is away)
 //	ending        (removed)    after 2 s, in which the clients are listed for their tickles
+//	any           (removed)    the VIP has returned, or is deleted
 package handover

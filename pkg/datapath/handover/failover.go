@@ -102,7 +102,7 @@ func (t *Tracker) findReturns() (overdue []*passing, anyReturned bool) {
 			switch {
 			case p.phase != waiting:
 			case hasReturned(p.absence):
-				p.enter(serving, "", now)
+				p.enter(p.wanted, "", now)
 				anyReturned = true
 			case !now.Before(p.absence.ReturnBy):
 				overdue = append(overdue, p)

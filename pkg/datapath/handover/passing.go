@@ -69,7 +69,9 @@ const (
 // passing is the handover of a VIP from one old holder, on the new holder.
 type passing struct {
 	model.Passing
-	phase              passingPhase
+	phase passingPhase
+	// wanted is serving or bypassed, by the last View. The phase follows it unless the handover is waiting or has ended.
+	wanted             passingPhase
 	startedAt, endedAt time.Time
 	origin             origin
 	absence            Absence
@@ -78,10 +80,10 @@ type passing struct {
 	report report
 	doubt  doubt
 
-	// cause is why the handover has ended. isExpected is true if the end is not worth an event, because the clients have
-	// been sending to other nodes.
+	// hasReturned is true once the old holder has had the VIP again. Later holders then pass its connections to it directly.
+	hasReturned bool
+	// cause is why the handover has ended.
 	cause      Cause
-	isExpected bool
 	resetCount int
 	// mustPrompt is true if the old holder has lost its connections, so that the clients that this node knows need a tickle.
 	mustPrompt, hasPrompted bool
@@ -90,7 +92,7 @@ type passing struct {
 
 // loadedPassing continues a handover of the previous speaker.
 func loadedPassing(found model.Passing, now time.Time) *passing {
-	p := &passing{Passing: found, phase: serving, startedAt: now, origin: afterRestart, report: noLongerListed}
+	p := &passing{Passing: found, phase: serving, wanted: serving, startedAt: now, origin: afterRestart, report: noLongerListed}
 	if found.Ending {
 		p.enter(resetting, "", time.Time{})
 	}
@@ -102,10 +104,7 @@ func (p *passing) enter(next passingPhase, cause Cause, now time.Time) {
 	if !p.isRunning() && next <= p.phase {
 		return
 	}
-	if next >= listing {
-		p.cause = cmp.Or(p.cause, cause)
-		p.isExpected = p.isExpected || p.phase == bypassed
-	}
+	p.cause = cmp.Or(p.cause, cause)
 	if next == resetting {
 		p.Ending, p.endedAt, p.Refused = true, now, nil
 	}
@@ -119,10 +118,8 @@ func (p *passing) isConfirmed() bool { return p.report == listed || p.report == 
 
 // isReported reports whether the heartbeat lists the handover. After a failover the old holder waits for that.
 func (p *passing) isReported() bool {
-	if p.phase == waiting {
-		return p.isConfirmed()
-	}
-	return p.phase == serving && (p.isConfirmed() || p.origin == afterFailover)
+	mayHaveConnections := p.isConfirmed() || (p.origin == afterFailover && p.phase != waiting)
+	return p.isRunning() && p.wanted == serving && mayHaveConnections
 }
 
 // follow takes note of the old holder's heartbeat.
@@ -246,19 +243,20 @@ func (t *Tracker) followClients(view View, p *passing, now time.Time) (isNeeded 
 	isMovingBack := kept != nil && kept.Via == p.To
 	isNeeded = isBound || (kept != nil && !isMovingBack)
 	hasReturned := !isBound && p.node != "" && view.Holder(p.VIP) == p.node // perhaps by way of other nodes
-	p.isExpected = p.isExpected || hasReturned
+	p.hasReturned = p.hasReturned || hasReturned
 
 	isBypassed := !isNeeded || hasReturned || isMovingBack
 	// A standby may give the VIP back to a holder that it does not reach. The clients then still send to this node.
 	if isBypassed && p.origin == afterFailover && isBound {
 		isBypassed = t.config.ReachesHolder(p.VIP)
 	}
-	switch {
-	case p.phase == waiting:
-	case isBypassed:
-		p.enter(bypassed, "", now)
-	default:
-		p.enter(serving, "", now)
+
+	p.wanted = serving
+	if isBypassed {
+		p.wanted = bypassed
+	}
+	if p.phase != waiting {
+		p.enter(p.wanted, "", now)
 	}
 	return isNeeded
 }
@@ -348,7 +346,8 @@ func (t *Tracker) resetClients(connections []model.Connection, now time.Time) {
 			}
 
 			p.enter(resetting, "", now)
-			if p.resetCount > 0 && !p.isExpected {
+			isExpected := p.wanted == bypassed || p.hasReturned
+			if p.resetCount > 0 && !isExpected {
 				t.config.Ended(Reset{VIP: vip, OldHolder: cmp.Or(p.node, p.To.String()), Cause: p.cause, Connections: p.resetCount})
 			}
 		}

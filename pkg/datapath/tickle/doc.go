@@ -15,7 +15,7 @@
 //	Moved            remote, SNATed to the VIP           0.2 s                 -
 //	                 remote, of the service proxy        30 s                  -
 //	                 remote, with other NAT              0.3 s before removal  -
-//	Released, Lost   local                               Config.LateReplies    another node to serve the VIP
+//	Released, Lost   local                               Config.LateReplies    any node to serve the VIP
 //	                 remote, masqueraded in Transparent  3 s                   -
 //	Lost             remote, except the service proxy's  Config.LateReplies    a holder that answers (*)
 //	Arrived          local                               1.5 s                 -
@@ -26,9 +26,12 @@
 // (*) These tickles are repeated if the holder or the link has failed meanwhile. The clients of a removed backend are
 // treated as those of Lost if the port returns on another node, or if an old holder does not reach the new one.
 //
-// A wait lasts at most 10 minutes. The tickles of a move end when the VIP is about to leave, except those of the service
-// proxy. The removal of a backend takes up to 2 s, or 6 s on a busy holder, and the return of a deleted port about 3 s.
+// A wait lasts at most 10 minutes, and the one for IPVS 0.5 s. With many clients, the tickles before a removal begin earlier,
+// by 0.1 ms for each.
+//
+// The tickles of a move end when the VIP is about to leave, except those of the service proxy. The removal of a backend
+// takes up to 2 s, or 6 s on a busy holder, and the return of a deleted port about 3 s.
 //
 // The package does no work while nothing changes, and its methods do not wait for the kernel. Nodes do not share
-// connection state, so the clients of a holder that has lost power get no tickles.
+// connection state, so the idle remote clients of a holder that has lost power get no tickles.
 package tickle
