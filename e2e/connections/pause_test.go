@@ -23,14 +23,33 @@ func layer2ModesNamed(names ...string) []mode {
 
 // TestPause needs a quiet machine.
 func TestPause(t *testing.T) {
-	layer2SiteWith(t, pauseModes).play([]operation{{"holder paused", pauseHolder}})
+	r := layer2SiteWith(t, pauseModes)
+	r.awaitTunnels()
+	r.play([]operation{{"holder paused", pauseHolder}})
 }
 
 // TestPauseWithDefaults needs a lab with the default failover timeout, and has so few VIPs that it can run in CI.
 func TestPauseWithDefaults(t *testing.T) {
 	r := layer2SiteWith(t, layer2ModesNamed("masquerade", "transparent", "local"))
 	r.failoverTimeout = election.DefaultFailoverTimeout
+	r.awaitTunnels()
 	r.play([]operation{{"holder paused", pauseUntilFailover}})
+}
+
+// awaitTunnels waits until outside clients reach all pods with Transparent. Just after a Service is created, the holder gives the
+// connections of a pod whose tunnel is not open yet to other pods. A move would reset them, as after any change of the pods.
+func (r *run) awaitTunnels() {
+	r.t.Helper()
+	r.until(func() error {
+		r.reconnect()
+		o := r.order(false, nil)
+		for _, row := range o.rows {
+			if reached := o.report[row.target.Name].Open; isTransparent(row) && !isInternal(row) && len(reached) < len(nodes) {
+				return fmt.Errorf("%s reaches only %v", row.target.Name, reached)
+			}
+		}
+		return nil
+	})
 }
 
 // pauseHolder lets the holder's switch port pass nothing, as for a paused virtual machine. The first pause is shorter than this
