@@ -54,9 +54,12 @@ type frontendProbe struct {
 // mtuTooSmall reports whether the MTU of the partner's route is too small for tunneled IPv6.
 func (p *frontendProbe) mtuTooSmall() bool { return p.Addr.Is6() && p.mtu < minMTU6 }
 
+func (p *frontendProbe) tunnelWorks() bool {
+	return p.fullSizeStepsPassed == len(probeSteps) && p.replyArrived && !p.mtuTooSmall()
+}
+
 func (p *frontendProbe) passed() bool {
-	tunnelWorks := p.fullSizeStepsPassed == len(probeSteps) && p.replyArrived && !p.mtuTooSmall()
-	return tunnelWorks && (p.Proto != model.TCP || p.handshake.isWorking(p.attempts))
+	return p.tunnelWorks() && (p.Proto != model.TCP || p.handshake.isWorking(p.attempts))
 }
 
 // isInconclusive reports whether a probe has failed without showing that the tunnel is broken. Attempts are skipped while the
@@ -103,16 +106,7 @@ func (pr *Prober) runRound(ctx context.Context, w *probeInput, f *familyState) (
 	partner := f.choosePartner(w, targets, pr.config.Node)
 	address := firstOfFamily(w.cluster.Addresses(partner), is6)
 
-	var probes []*frontendProbe
-	for _, target := range targets {
-		if client := pr.chooseClientIP(w, target.Frontend, address); client.IsValid() {
-			_, failed := f.frontendFailures[target.Frontend]
-			entry := slices.Contains(w.cluster.Entries(target.Addr), partner)
-			probes = append(probes,
-				&frontendProbe{probeTarget: target, clientIP: client, handshake: handshakeResult{partnerIsEntry: entry, failedBefore: failed}})
-		}
-	}
-
+	probes := pr.newProbes(w, f, targets, partner, address)
 	pr.measureMTU(w, f, address)
 	hasWork := partner != "" && len(probes) > 0
 	if !hasWork || !pr.IsPartner() || pr.config.Disabled {
@@ -133,7 +127,48 @@ func (pr *Prober) runRound(ctx context.Context, w *probeInput, f *familyState) (
 	if len(probes) > 0 && ctx.Err() == nil {
 		f.recordRound(w, partner, probes, pr.config.CalicoUsesIPIP)
 	}
+	pr.findRepairs(ctx, w, f, partner, address)
 	return f.hasResult
+}
+
+func (pr *Prober) newProbes(w *probeInput, f *familyState, targets []probeTarget, partner string, address netip.Addr) (probes []*frontendProbe) {
+	for _, target := range targets {
+		if client := pr.chooseClientIP(w, target.Frontend, address); client.IsValid() {
+			_, failed := f.frontendFailures[target.Frontend]
+			entry := slices.Contains(w.cluster.Entries(target.Addr), partner)
+			probes = append(probes,
+				&frontendProbe{probeTarget: target, clientIP: client, handshake: handshakeResult{partnerIsEntry: entry, failedBefore: failed}})
+		}
+	}
+	return probes
+}
+
+// findRepairs probes the failed frontends ahead of their turn, because their clients are masqueraded until a probe passes. A miss
+// changes nothing, and is not repeated, so that lasting failures hardly delay the rounds that find new ones.
+func (pr *Prober) findRepairs(ctx context.Context, w *probeInput, f *familyState, partner string, address netip.Addr) {
+	if len(f.frontendFailures) == 0 || f.familyFailure.Why != "" {
+		return
+	}
+	failed := slices.DeleteFunc(w.targets(f.endpoint.Is6()), func(t probeTarget) bool {
+		why, hasFailed := f.frontendFailures[t.Frontend]
+		// If the cause may be on another node, a success with this partner proves nothing.
+		return !hasFailed || cmp.Or(why.partnerNode, partner) != partner
+	})
+
+	for pending := range slices.Chunk(pr.newProbes(w, f, failed, partner, address), frontendsPerRound) {
+		for attempt := 0; attempt < maxAttempts && len(pending) > 0; attempt++ {
+			if !pr.attemptProbes(ctx, f, partner, address, pending, false) {
+				return
+			}
+			for _, p := range pending {
+				if p.passed() {
+					delete(f.frontendFailures, p.Frontend)
+				}
+			}
+			// Only the handshake may need several attempts.
+			pending = slices.DeleteFunc(pending, func(p *frontendProbe) bool { return p.passed() || !p.tunnelWorks() })
+		}
+	}
 }
 
 // measureMTU estimates the MTU of other nodes' routes to this node. It records the MTU of this node's own routes to the
