@@ -23,6 +23,8 @@ const (
 	maxBackendFailures = 4
 	// backendChecksPerTick limits the rate of checks, and so the number of their sockets.
 	backendChecksPerTick = 500
+	// closedPort is a port at which hardly any server listens.
+	closedPort = 1
 )
 
 // usedBackend is a backend with open connections of a kept VIP.
@@ -78,6 +80,12 @@ func (k *keeping) targetFor(backend netip.AddrPort) model.Target {
 }
 
 func (t *Tracker) startBackendCheck(ctx context.Context, check *backendCheck, target model.Target) {
+	// A busy server with a full listen queue drops the SYN, but its kernel still refuses a closed port. The other checks
+	// go to the server's port, because a NetworkPolicy may allow only that.
+	if check.Failures() == maxBackendFailures/2 {
+		target.Addr = netip.AddrPortFrom(target.Addr.Addr(), closedPort)
+	}
+
 	check.startedAt, check.isRunning = time.Now(), true
 	t.runningChecks.Go(func() {
 		err := t.config.CheckBackend(ctx, target)
@@ -91,7 +99,7 @@ func (t *Tracker) startBackendCheck(ctx context.Context, check *backendCheck, ta
 func (t *Tracker) giveUpUnreachableBackends(ctx context.Context, kept *keeping) (changed bool) {
 	connections := 0
 	for _, b := range kept.used {
-		if !t.backendChecks[b.checkAt].HasFailed(maxBackendFailures) || kept.unreachable[b.PortBackend] {
+		if t.backendChecks[b.checkAt].Failures() < maxBackendFailures || kept.unreachable[b.PortBackend] {
 			continue
 		}
 		klog.FromContext(ctx).Info("Cannot reach a backend, so its connections from before the move are reset", "vip", kept.VIP, "backend", b.checkAt)

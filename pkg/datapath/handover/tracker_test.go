@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"math/rand/v2"
 	"net/netip"
 	"slices"
 	"sync"
@@ -26,11 +28,13 @@ var (
 // fakeNode is a Kernel whose old holder answers the probes of all clients but the filtered ones.
 type fakeNode struct {
 	*Tracker
-	left      model.Handovers // by the previous speaker
-	mu        sync.Mutex
-	unproven  []model.PassedClient
-	passed    []model.Connection
-	filtered  map[model.PassedClient]bool
+	left     model.Handovers // by the previous speaker
+	mu       sync.Mutex
+	unproven []model.PassedClient
+	passed   []model.Connection
+	filtered map[model.PassedClient]bool
+	// loses says whether a probe is lost. It is optional.
+	loses     func() bool
 	readError error
 	answers   []uint32
 	probes    int
@@ -75,7 +79,8 @@ func (n *fakeNode) UnprovenClients() (clients []model.PassedClient, err error) {
 
 func (n *fakeNode) Probe(client model.PassedClient, _ model.Predecessor, number uint32) error {
 	n.locked(func() {
-		if n.probes++; !n.filtered[client] {
+		isLost := n.loses != nil && n.loses()
+		if n.probes++; !n.filtered[client] && !isLost {
 			n.answers = append(n.answers, number)
 		}
 	})
@@ -225,6 +230,45 @@ func TestTooManyClientsEndAHandover(t *testing.T) {
 	}
 }
 
+func TestOnlyLastingLossesEndAHandover(t *testing.T) {
+	for name, test := range map[string]struct {
+		// share is the probability that a probe is lost, and outage is for how long all are lost every 10 s.
+		share  float64
+		outage time.Duration
+		ends   bool
+	}{
+		"half of the probes are lost": {0.5, 0, true},
+		"a few probes are lost":       {0.05, 0, false},
+		"short outages":               {0, 6 * tickEvery, false},
+		"both":                        {0.03, 3 * tickEvery, false},
+	} {
+		for _, clients := range []int{1, 2000} {
+			t.Run(fmt.Sprint(name, "/", clients), func(t *testing.T) {
+				runOnNode(t, func(t *testing.T, n *fakeNode) {
+					n.pass(vip, false, addresses("10.0.0.1", clients)...)
+					n.Update(holding(vip))
+					n.after(time.Second)
+
+					start, random := time.Now(), rand.New(rand.NewPCG(1, 1))
+					loses := func() bool { return random.Float64() < test.share || time.Since(start)%(10*time.Second) < test.outage }
+					n.locked(func() { n.loses = loses })
+					if test.ends {
+						n.after(15 * time.Second)
+						n.locked(func() {
+							if len(n.resets) != 1 || n.resets[0].Cause != NoAnswer {
+								t.Errorf("the resets are %+v", n.resets)
+							}
+						})
+					} else {
+						n.after(time.Minute)
+						n.expectResets(t)
+					}
+				})
+			})
+		}
+	}
+}
+
 func TestAnUnreadableKernelEndsAHandover(t *testing.T) {
 	runOnNode(t, func(t *testing.T, n *fakeNode) {
 		n.pass(vip, false, netip.MustParseAddr("10.0.0.1"))
@@ -333,21 +377,22 @@ func TestAnOldHolderGivesUpOnlyTheBackendsThatItCannotReach(t *testing.T) {
 		return netip.AddrPortFrom(netip.MustParseAddr(addr), port)
 	}
 	for name, test := range map[string]struct {
-		err     error
-		givesUp bool
+		err, atClosedPort error
+		givesUp           bool
 	}{
-		"an answer":      {nil, false},
-		"a closed port":  {syscall.ECONNREFUSED, false},
-		"no free socket": {healthcheck.ErrNotMade, false},
-		"no answer":      {healthcheck.ErrNoAnswer, true},
-		"no route":       {syscall.ENETUNREACH, true},
+		"an answer":           {nil, healthcheck.ErrNoAnswer, false},
+		"a closed port":       {syscall.ECONNREFUSED, syscall.ECONNREFUSED, false},
+		"a full listen queue": {healthcheck.ErrNoAnswer, syscall.ECONNREFUSED, false},
+		"no free socket":      {healthcheck.ErrNotMade, healthcheck.ErrNotMade, false},
+		"no answer":           {healthcheck.ErrNoAnswer, healthcheck.ErrNoAnswer, true},
+		"no route":            {syscall.ENETUNREACH, syscall.ENETUNREACH, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			runOnNode(t, func(t *testing.T, n *fakeNode) {
 				sound, other := at("10.244.1.1", 0), at("10.244.2.1", 0)
 				n.locked(func() {
 					n.backends = map[netip.AddrPort]int{sound: 1, other: 3}
-					n.checkErrors = map[netip.AddrPort]error{at("10.244.2.1", rangePort): test.err}
+					n.checkErrors = map[netip.AddrPort]error{at("10.244.2.1", rangePort): test.err, at("10.244.2.1", closedPort): test.atClosedPort}
 				})
 				f := model.Frontend{Addr: vip, Port: rangePort, Proto: model.TCP}
 				view := holding()

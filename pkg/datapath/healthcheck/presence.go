@@ -28,8 +28,8 @@ func (p *Presence) Record(err error) {
 	}
 }
 
-// HasFailed reports whether at least that many checks in a row got no answer.
-func (p *Presence) HasFailed(checks int) bool { return p.failures >= checks }
+// Failures returns how many checks in a row got no answer.
+func (p *Presence) Failures() int { return p.failures }
 
 // HasRefusedFor reports whether the backend still answers, but has accepted no connection for that long.
 func (p *Presence) HasRefusedFor(duration time.Duration) bool {

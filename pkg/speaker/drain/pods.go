@@ -40,7 +40,7 @@ func connectToPod(ctx context.Context, pod model.Target) error {
 // on the host network is gone once refusalLimit has passed.
 func (b *backendState) recordProbe(err error) (gone bool) {
 	b.presence.Record(err)
-	return b.presence.HasFailed(failedProbesUntilDead) || (b.refusalLimit > 0 && b.presence.HasRefusedFor(b.refusalLimit))
+	return b.presence.Failures() >= failedProbesUntilDead || (b.refusalLimit > 0 && b.presence.HasRefusedFor(b.refusalLimit))
 }
 
 // RunPodProbes periodically checks whether the unlisted, draining pods are still alive, until the context is canceled.
