@@ -3,6 +3,7 @@ package connections
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 	"testing"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 
 	"github.com/fairlead/fairlead/e2e/cluster"
 	"github.com/fairlead/fairlead/e2e/lab/traffic"
+	"github.com/fairlead/fairlead/e2e/scenario"
 )
 
 const nodePorts = "kind: NodePort"
@@ -157,9 +159,27 @@ func labelHolder(r *run) {
 	r.must(r.SetMaintenance(r.ctx, "n1", false))
 }
 
+// killHolder starts the next speaker as soon as all VIPs have left. The UDP flows of the pod with egress get no answer until then,
+// so a fixed wait would use up their timeout on a slow machine.
 func killHolder(r *run) {
 	r.fault(cluster.KillSpeaker, "n1")
-	r.awaitMove()
+	var vips []netip.Addr
+	for _, m := range r.modes {
+		vips = append(vips, m.addresses...)
+	}
+	for _, vip := range vips {
+		_, err := r.Holder(r.ctx, vip, "n1")
+		r.must(err)
+	}
+	r.until(func() error {
+		bound := r.shell("n1", "ip -o address show dev eth0")
+		if i := slices.IndexFunc(vips, func(vip netip.Addr) bool { return scenario.ContainsAddress(bound, vip) }); i >= 0 {
+			time.Sleep(200 * time.Millisecond)
+			return fmt.Errorf("n1 still has the VIP %s", vips[i])
+		}
+		return nil
+	})
+
 	r.startSpeakers("n1")
 	r.checkUntil("standbys have taken over", recovered(), takeover...)
 }
