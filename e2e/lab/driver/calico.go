@@ -2,6 +2,7 @@ package driver
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -122,11 +123,23 @@ func (d *Driver) startCalico(ctx context.Context) error {
 		return err
 	}
 	for _, n := range d.nodes {
-		var err error
+		err := d.reportBoot(ctx, n)
+		if err != nil {
+			return err
+		}
 		n.plugin, err = d.nodeService(n, "calico-"+n.name, machine.Command{Host: n.name, Env: d.calicoEnv(n.index), Argv: []string{d.calicoScript(), "run"}})
 		if err != nil {
 			return err
 		}
+	}
+	return nil
+}
+
+// reportBoot gives a Node a new boot ID, as its kubelet does before it starts pods.
+func (d *Driver) reportBoot(ctx context.Context, n *node) error {
+	patch := fmt.Appendf(nil, `{"status": {"nodeInfo": {"bootID": %q}}}`, rand.Text())
+	if _, err := d.kube.CoreV1().Nodes().PatchStatus(ctx, n.name, patch); err != nil {
+		return fmt.Errorf("write the boot ID of Node %s: %w", n.name, err)
 	}
 	return nil
 }
@@ -137,7 +150,7 @@ func (d *Driver) startBeforeSpeaker(ctx context.Context, n *node) error {
 	if !d.config.hasCalico() {
 		return nil
 	}
-	if err := n.plugin.run(); err != nil {
+	if err := errors.Join(d.reportBoot(ctx, n), n.plugin.run()); err != nil {
 		return err
 	}
 	i := slices.IndexFunc(n.services, func(s *service) bool { return s.name == proxyOf(n.name) })
