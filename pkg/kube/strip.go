@@ -62,6 +62,12 @@ func stripNode(node *corev1.Node) {
 			conditions = append(conditions, corev1.NodeCondition{Type: kind, Status: corev1.ConditionTrue})
 		}
 	}
+	if i := slices.IndexFunc(node.Status.Conditions, saysCalicoIsUp); i >= 0 {
+		calico := node.Status.Conditions[i]
+		calico.Message = ""
+		conditions = append(conditions, calico)
+	}
+
 	node.ObjectMeta = minimalMeta(&node.ObjectMeta)
 	node.Spec = corev1.NodeSpec{Unschedulable: node.Spec.Unschedulable, PodCIDRs: node.Spec.PodCIDRs}
 	system := corev1.NodeSystemInfo{BootID: node.Status.NodeInfo.BootID}

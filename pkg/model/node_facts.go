@@ -18,6 +18,7 @@ type NodeFacts struct {
 	// MissingModule is a kernel module that the node does not have. The node cannot hold the VIPs that need it.
 	MissingModule MissingModule `json:"lack,omitzero"`
 	// AwaitsNetwork is true if the node has the condition NetworkUnavailable, and was out of service or without a speaker meanwhile.
+	// It is also true after a boot, until Calico has started.
 	AwaitsNetwork bool `json:"awaitsNetwork,omitempty"`
 	// UnreachableGateways lists the sorted spec.gateway values of the gateways that the node cannot reach.
 	UnreachableGateways []string `json:"unreachableGateways,omitempty"`

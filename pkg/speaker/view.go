@@ -142,7 +142,7 @@ func (v *view) pauseNodeUpdates(p *pass) (paused bool) {
 // describes this node.
 func (v *view) updateNodes(p *pass, self nodeinfo.Node) {
 	n := &v.nodes
-	n.trackOwnNetwork(v.peers.Node(v.config.Node))
+	n.trackOwnNetwork(p, v.peers.Node(v.config.Node))
 	self.AwaitsNetwork = n.awaitsNetwork
 
 	n.changedInThisReconcile = v.table.allRowsDirty || !reflect.DeepEqual(n.localNode, self) || !n.peerTableAtLastUpdate.SameNodes(v.peers)
@@ -233,6 +233,7 @@ func (v *view) refreshHeartbeat(info *leasefmt.Info) {
 	info.StandaloneVIPs = v.standaloneLB.lastPolledVIPs()
 	info.Cilium = v.hostFacts.cachedCiliumSettings()
 	info.BootID = v.peers.BootID(v.config.Node)
+	info.CalicoStart = kube.CalicoStart(v.peers.Node(v.config.Node))
 }
 
 // electionRole is the speaker's role in the election.
@@ -287,6 +288,7 @@ type nodeCache struct {
 	// awaitsNetwork is this node's NodeFacts.AwaitsNetwork. hasServed is true while the node has stayed in service since it
 	// last had its network.
 	awaitsNetwork, hasServed bool
+	calicoWait               calicoWait
 }
 
 // In a cluster with more than largeClusterNodeCount nodes, planning for changed nodes takes long enough to delay the
@@ -310,10 +312,15 @@ func (n *nodeCache) pauseUpdatesDuringFailover(newPeers *peers.Table, status ele
 
 // trackOwnNetwork updates awaitsNetwork. The condition NetworkUnavailable keeps routers away only from a node that
 // returns to service. A node that serves keeps its routes, because network plugins set the condition during each upgrade.
-func (n *nodeCache) trackOwnNetwork(object *corev1.Node) {
+func (n *nodeCache) trackOwnNetwork(p *pass, object *corev1.Node) {
 	if object == nil {
 		return
 	}
+	if n.calicoWait.isPending(p, object) {
+		n.awaitsNetwork, n.hasServed = true, false
+		return
+	}
+
 	node := kube.NodeInfo(object, nodeinfo.Node{})
 	n.hasServed = node.IsInService() && (n.hasServed || !node.NetworkUnavailable)
 	n.awaitsNetwork = node.NetworkUnavailable && !n.hasServed

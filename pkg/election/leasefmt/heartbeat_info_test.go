@@ -28,6 +28,7 @@ func TestInfoIsDecoded(t *testing.T) {
 func TestAStoppingSpeakerKeepsTheFactsThatOutliveIt(t *testing.T) {
 	own := []netip.Addr{netip.MustParseAddr("10.0.0.1")}
 	settings := Info{StandaloneVIPs: own, ProxyUsesIPVS: true, Isolated: true, Cilium: model.Cilium{ReplacesKubeProxy: true}}
+	settings.BootID, settings.CalicoStart = "a", "2027-01-01T00:05:00Z"
 	kernel := settings
 	kernel.Addresses, kernel.Gateways, kernel.SourceIPs, kernel.TunnelEndpoints = own, own, own, own
 	kernel.TunnelFailures = model.TunnelFailures{{IPv6: true, Why: "a firewall drops the probes"}}

@@ -20,7 +20,7 @@ import (
 // weight 0, so that other nodes get the VIP first.
 const SpareWeight = -1
 
-// noNetworkWeight is the weight of a node with the condition NetworkUnavailable. It is below that of a cordoned standby.
+// noNetworkWeight is the weight of a node without its pod network. It is below that of a cordoned standby.
 const noNetworkWeight = SpareWeight - 2
 
 // For lists the nodes that may hold a VIP. It prefers nodes in this order:
@@ -28,7 +28,7 @@ const noNetworkWeight = SpareWeight - 2
 //   - nodes that are cordoned or in maintenance;
 //   - nodes that are not Ready, because their speakers still work, and a VIP there is better than no VIP.
 //
-// A node with the condition NetworkUnavailable stays a candidate, but is the last choice (see chooseAmongTiers).
+// A node without its pod network stays a candidate, but is the last choice (see chooseAmongTiers).
 // With externalTrafficPolicy Local, only nodes with a pod of the Service are candidates.
 func For(
 	vip *v1alpha1.VIP, nodes []nodeinfo.Node,
@@ -235,12 +235,12 @@ func CurrentHolderIfSelectorInvalid(vip *v1alpha1.VIP) (nodeName string) {
 }
 
 // chooseAmongTiers sets Nodes to the tiers up to the first one in which some node has its network, so that no VIP leaves
-// a working node for one without. It returns the candidates with the condition NetworkUnavailable. They keep their
-// VIPs, because network plugins set the condition during each upgrade. If all nodes have it, it is ignored.
+// a working node for one without. It returns the candidates without a network. They keep their VIPs, because network
+// plugins set the condition NetworkUnavailable during each upgrade. If no node has a network, that is ignored.
 func (c *Set) chooseAmongTiers(nodes []nodeinfo.Node, tiers ...[]string) (lastChoices []string) {
 	unavailable := map[string]bool{}
 	for i := range nodes {
-		if nodes[i].NetworkUnavailable {
+		if nodes[i].NetworkUnavailable || nodes[i].AwaitsNetwork {
 			unavailable[nodes[i].Name] = true
 		}
 	}
