@@ -7,12 +7,14 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/netip"
 	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/fairlead/fairlead/e2e/cluster"
 	"github.com/fairlead/fairlead/e2e/lab/agent"
+	"github.com/fairlead/fairlead/e2e/lab/control"
 	"github.com/fairlead/fairlead/e2e/lab/machine"
 	"github.com/fairlead/fairlead/e2e/lab/topology"
 )
@@ -144,20 +146,34 @@ func (d *Driver) reportBoot(ctx context.Context, n *node) error {
 	return nil
 }
 
-// startBeforeSpeaker starts Calico and kube-proxy on a node that boots, and waits until the node serves Services. An installed
-// speaker needs the Service kubernetes, so it cannot act earlier. The lab's speakers connect to the API server directly.
+// startBeforeSpeaker starts kube-proxy and Calico on a node that boots, in the order of an installation. There the speaker needs the
+// Service kubernetes, and so does calico-node unless it replaces kube-proxy. In the lab, both connect to the API server directly.
 func (d *Driver) startBeforeSpeaker(ctx context.Context, n *node) error {
 	if !d.config.hasCalico() {
 		return nil
 	}
-	if err := errors.Join(d.reportBoot(ctx, n), n.plugin.run()); err != nil {
+	if err := d.reportBoot(ctx, n); err != nil {
 		return err
 	}
+
 	i := slices.IndexFunc(n.services, func(s *service) bool { return s.name == proxyOf(n.name) })
 	if i < 0 {
-		return d.awaitPlugin(ctx, n)
+		return errors.Join(n.plugin.run(), d.awaitPlugin(ctx, n))
 	}
-	return errors.Join(n.services[i].run(), d.awaitProxy(ctx, n, n.services[i]))
+	return errors.Join(n.services[i].run(), d.awaitKubernetesService(ctx, n), n.plugin.run())
+}
+
+// awaitKubernetesService waits until a node reaches the API server at its cluster IP. kube-proxy's /healthz cannot tell that,
+// because it succeeds before the first sync.
+func (d *Driver) awaitKubernetesService(ctx context.Context, n *node) error {
+	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
+	defer cancel()
+	const wait = `until curl -gsk --noproxy '*' --connect-timeout 1 -o /dev/null "https://$0/healthz"; do sleep 0.2; done`
+	address := netip.AddrPortFrom(d.config.Families.KubernetesService(), control.ServicePort)
+	if err := d.do(ctx, n.name, nil, "sh", "-c", wait, address.String()); err != nil {
+		return fmt.Errorf("node %s does not reach the Service kubernetes at %s: %w", n.name, address, err)
+	}
+	return nil
 }
 
 // restartCalico replaces calico-node as a rollout does. Its hook marks the node's network as unavailable, and its next
