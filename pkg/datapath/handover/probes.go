@@ -153,7 +153,8 @@ func (t *Tracker) nextProbes(unproven []model.PassedClient, answered map[uint32]
 				p.enter(listing, NoAnswer, now)
 			}
 
-			if len(p.pending) == 0 && len(p.proven) > 0 && !now.Before(p.recheckAt) {
+			isDue := p.lossScore > 0 || !now.Before(p.recheckAt)
+			if isDue && len(p.pending) == 0 && len(p.proven) > 0 {
 				p.pending, p.proven, p.recheckAt = []*check{p.proven[0]}, p.proven[1:], recheck
 			}
 			for _, c := range p.pending[:min(len(p.pending), probesPerTick-len(probes))] {
