@@ -20,14 +20,14 @@
 // from the last sign of life. Until the revocation, the pause looks like a loss of power (package election).
 //
 //  1. At 0.4 s a peer revokes the holder, and a standby gets the VIP. Its speaker records the move and the old holder's
-//     Absence (recordMoves in package speaker), which has the deadline for a return: 2.2 s.
+//     Absence (recordMoves in package speaker), which has the deadline for a return: 2.2 s. That is the timeout plus 1.8 s.
 //  2. In the same reconcile the new holder starts to pass unknown TCP packets to the old holder (startPassing), and binds the
 //     VIP. The handover is waiting. New connections work, and the clients of the old ones retransmit.
 //  3. At 1 s the old holder runs again. Its kernel still has the VIP and the connections, so it serves the passed packets.
 //     Within a tick of 0.25 s, the new holder notices that its speaker responds (findReturns). The handover is now serving.
 //  4. The old holder learns of the revocation, and gives the VIP up. It keeps the connections (updateKeeping), unconfirmed
-//     until the new holder's heartbeat lists the VIP. It also tickles its clients (Tickler.Moved or Tickler.Lost), so that an
-//     idle client sends a packet, from which the new holder learns of its connection.
+//     until the new holder's heartbeat lists the VIP. It also tickles its clients, so that an idle client sends a packet,
+//     from which the new holder learns of its connection (Tickler.Moved, or Tickler.Lost if the VIP has left before that).
 //  5. Once the old holder has rejoined the election, or after 10 s, the new holder probes the path for each such client
 //     (nextProbes). It resets a client whose probes get no answer for 1.5 s. And 2.5 s after it has removed the VIP, a
 //     confirmed old holder tickles the connections of which it has got no packet through the new holder (remindAfter).

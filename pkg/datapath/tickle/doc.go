@@ -1,7 +1,7 @@
 // Package tickle notifies idle TCP clients, such as subscribers, that their connection has moved or ended. Such clients
 // do not send anything, so they would otherwise hang.
 //
-// A tickle (the "tickle ACK" of Samba's CTDB) is a segment with a wrong sequence number. The client answers with an ACK
+// A tickle (the "tickle ACK" of Samba's CTDB) is a SYN-ACK with a wrong sequence number. The client answers with an ACK
 // (RFC 9293, section 3.10.7.4). The ACK reaches the node that has the VIP now, and continues the connection or is
 // answered with a reset.
 //
@@ -9,6 +9,10 @@
 //
 // The node that knows a connection tells its client. Each occasion lists clients in a notice and gives it a schedule, and
 // notice.send (notice.go) does the rest. Local clients are this node's own processes and pods.
+//
+// The old holder or announcer calls Diverted and Moved while it still has the VIP, Released when the VIP has left, Lost if
+// Moved could not reach the clients or a handover has failed, and Remind in a handover. The new holder calls Arrived and
+// Prompt. Every node calls KeepUntilListed before it changes the kernel. Config.LateReplies is 0.5 s in a speaker.
 //
 //	occasion         clients                             not before            waits for
 //	Diverted         remote, of Transparent              0.2 s                 -
