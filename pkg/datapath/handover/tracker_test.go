@@ -16,6 +16,7 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/datapath/healthcheck"
 	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/seeds"
 )
 
 // The scripts in e2e/scripts play the life cycle of handovers. These tests have what needs many clients, VIPs or nodes.
@@ -230,7 +231,9 @@ func TestTooManyClientsEndAHandover(t *testing.T) {
 	}
 }
 
-func TestOnlyLastingLossesEndAHandover(t *testing.T) {
+func TestOnlyLastingLossesEndAHandover(t *testing.T) { seeds.Run(t, 1, playLosses) }
+
+func playLosses(t *testing.T, seed uint64) {
 	for name, test := range map[string]struct {
 		// share is the probability that a probe is lost, and outage is for how long all are lost every 10 s.
 		share  float64
@@ -249,11 +252,11 @@ func TestOnlyLastingLossesEndAHandover(t *testing.T) {
 					n.Update(holding(vip))
 					n.after(time.Second)
 
-					start, random := time.Now(), rand.New(rand.NewPCG(1, 1))
+					start, random := time.Now(), rand.New(rand.NewPCG(seed, 1))
 					loses := func() bool { return random.Float64() < test.share || time.Since(start)%(10*time.Second) < test.outage }
 					n.locked(func() { n.loses = loses })
 					if test.ends {
-						n.after(15 * time.Second)
+						n.after(30 * time.Second) // nearly always, half of that is enough
 						n.locked(func() {
 							if len(n.resets) != 1 || n.resets[0].Cause != NoAnswer {
 								t.Errorf("the resets are %+v", n.resets)
