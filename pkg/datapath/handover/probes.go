@@ -75,7 +75,8 @@ type probe struct {
 func (p *passing) isBroken(age time.Duration) bool {
 	allRefused := len(p.Refused) > 0 && len(p.pending)+len(p.proven) == 0
 	hasTooMany := len(p.Refused)+len(p.failed) > maxRefused || len(p.checks) > maxClients
-	return hasTooMany || p.lossScore >= maxLossScore || (allRefused && age >= reportWithin)
+	worksForNobody := allRefused && age >= reportWithin
+	return hasTooMany || p.lossScore >= maxLossScore || worksForNobody
 }
 
 // probe reads the answers to the last probes, and sends the next ones.
