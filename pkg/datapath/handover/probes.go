@@ -27,9 +27,6 @@ const (
 	// recheckEvery is how often one proven client of each VIP is probed again, to notice that the old holder has gone.
 	// With many VIPs, recheckPerVIP limits the rate.
 	recheckEvery, recheckPerVIP = 500 * time.Millisecond, 2 * time.Millisecond
-	// toleratedLoss is the share of probes that a path may lose on their way there and back. With more, TCP hardly moves.
-	// The path counts as broken once the excess has added up to maxLossScore, which takes at least five checks.
-	toleratedLoss, maxLossScore = 0.2, 4
 	// probesPerTick limits the rate of probes to that of tickles.
 	probesPerTick = 5000
 	// maxRefused and maxClients limit the state of one handover, because anybody can send packets from new addresses.
@@ -52,8 +49,6 @@ type clients struct {
 	recheckAt       time.Time
 	// failed has the refused clients that the kernel does not reset yet.
 	failed []model.PassedClient
-	// lossScore rises while more than toleratedLoss of the probes are lost, and otherwise falls.
-	lossScore float64
 }
 
 // check is the state of one client.
@@ -75,8 +70,7 @@ type probe struct {
 func (p *passing) isBroken(age time.Duration) bool {
 	allRefused := len(p.Refused) > 0 && len(p.pending)+len(p.proven) == 0
 	hasTooMany := len(p.Refused)+len(p.failed) > maxRefused || len(p.checks) > maxClients
-	worksForNobody := allRefused && age >= reportWithin
-	return hasTooMany || p.lossScore >= maxLossScore || worksForNobody
+	return hasTooMany || (allRefused && age >= reportWithin)
 }
 
 // probe reads the answers to the last probes, and sends the next ones.
@@ -154,8 +148,7 @@ func (t *Tracker) nextProbes(unproven []model.PassedClient, answered map[uint32]
 				p.enter(listing, NoAnswer, now)
 			}
 
-			isDue := p.lossScore > 0 || !now.Before(p.recheckAt)
-			if isDue && len(p.pending) == 0 && len(p.proven) > 0 {
+			if len(p.pending) == 0 && len(p.proven) > 0 && !now.Before(p.recheckAt) {
 				p.pending, p.proven, p.recheckAt = []*check{p.proven[0]}, p.proven[1:], recheck
 			}
 			for _, c := range p.pending[:min(len(p.pending), probesPerTick-len(probes))] {
@@ -184,8 +177,6 @@ func (s *clients) add(client model.PassedClient) {
 // judge sorts the pending clients by the answers to their probes. It reports whether the path has worked, and now works for no
 // client. hasWaited is true if the probes began only when a failed holder returned.
 func (s *clients) judge(answered map[uint32]bool, hasWaited bool) (hasLostPath bool) {
-	s.scoreLosses(answered)
-
 	var pending []*check
 	isSuspect, hasLostClient := false, false
 	for _, c := range s.pending {
@@ -208,21 +199,4 @@ func (s *clients) judge(answered map[uint32]bool, hasWaited bool) (hasLostPath b
 		s.pending, s.proven = append(s.pending, s.proven...), nil
 	}
 	return hasLostPath
-}
-
-// scoreLosses adds the share of lost probes to lossScore. It counts only the first probe of each check of a proven client. So one
-// outage or a filtered client counts little, and the number of clients does not matter.
-func (s *clients) scoreLosses(answered map[uint32]bool) {
-	var sent, lost float64
-	for _, c := range s.pending {
-		if c.wasProven && c.sent == 1 {
-			sent++
-			if !answered[c.number] {
-				lost++
-			}
-		}
-	}
-	if sent > 0 {
-		s.lossScore = max(0, s.lossScore+lost/sent-toleratedLoss)
-	}
 }

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"math/rand/v2"
 	"net/netip"
 	"slices"
 	"sync"
@@ -16,7 +14,6 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/datapath/healthcheck"
 	"github.com/fairlead/fairlead/pkg/model"
-	"github.com/fairlead/fairlead/pkg/seeds"
 )
 
 // The scripts in e2e/scripts play the life cycle of handovers. These tests have what needs many clients, VIPs or nodes.
@@ -29,13 +26,11 @@ var (
 // fakeNode is a Kernel whose old holder answers the probes of all clients but the filtered ones.
 type fakeNode struct {
 	*Tracker
-	left     model.Handovers // by the previous speaker
-	mu       sync.Mutex
-	unproven []model.PassedClient
-	passed   []model.Connection
-	filtered map[model.PassedClient]bool
-	// loses says whether a probe is lost. It is optional.
-	loses     func() bool
+	left      model.Handovers // by the previous speaker
+	mu        sync.Mutex
+	unproven  []model.PassedClient
+	passed    []model.Connection
+	filtered  map[model.PassedClient]bool
 	readError error
 	answers   []uint32
 	probes    int
@@ -80,8 +75,7 @@ func (n *fakeNode) UnprovenClients() (clients []model.PassedClient, err error) {
 
 func (n *fakeNode) Probe(client model.PassedClient, _ model.Predecessor, number uint32) error {
 	n.locked(func() {
-		isLost := n.loses != nil && n.loses()
-		if n.probes++; !n.filtered[client] && !isLost {
+		if n.probes++; !n.filtered[client] {
 			n.answers = append(n.answers, number)
 		}
 	})
@@ -228,47 +222,6 @@ func TestTooManyClientsEndAHandover(t *testing.T) {
 				}
 			})
 		})
-	}
-}
-
-func TestOnlyLastingLossesEndAHandover(t *testing.T) { seeds.Run(t, 1, playLosses) }
-
-func playLosses(t *testing.T, seed uint64) {
-	for name, test := range map[string]struct {
-		// share is the probability that a probe is lost, and outage is for how long all are lost every 10 s.
-		share  float64
-		outage time.Duration
-		ends   bool
-	}{
-		"half of the probes are lost": {0.5, 0, true},
-		"a few probes are lost":       {0.05, 0, false},
-		"short outages":               {0, 6 * tickEvery, false},
-		"both":                        {0.03, 3 * tickEvery, false},
-	} {
-		for _, clients := range []int{1, 2000} {
-			t.Run(fmt.Sprint(name, "/", clients), func(t *testing.T) {
-				runOnNode(t, func(t *testing.T, n *fakeNode) {
-					n.pass(vip, false, addresses("10.0.0.1", clients)...)
-					n.Update(holding(vip))
-					n.after(time.Second)
-
-					start, random := time.Now(), rand.New(rand.NewPCG(seed, 1))
-					loses := func() bool { return random.Float64() < test.share || time.Since(start)%(10*time.Second) < test.outage }
-					n.locked(func() { n.loses = loses })
-					if test.ends {
-						n.after(30 * time.Second) // nearly always, half of that is enough
-						n.locked(func() {
-							if len(n.resets) != 1 || n.resets[0].Cause != NoAnswer {
-								t.Errorf("the resets are %+v", n.resets)
-							}
-						})
-					} else {
-						n.after(time.Minute)
-						n.expectResets(t)
-					}
-				})
-			})
-		}
 	}
 }
 
