@@ -81,8 +81,9 @@ func (k *keeping) targetFor(backend netip.AddrPort) model.Target {
 
 func (t *Tracker) startBackendCheck(ctx context.Context, check *backendCheck, target model.Target) {
 	// A busy server with a full listen queue drops the SYN, but its kernel still refuses a closed port. The other checks
-	// go to the server's port, because a NetworkPolicy may allow only that.
-	if check.Failures() == maxBackendFailures/2 {
+	// go to the server's port, because a NetworkPolicy may allow only that. The refusal of a node proves nothing, because
+	// the pods behind its NodePort may be unreachable.
+	if check.Failures() == maxBackendFailures/2 && t.peer(target.Addr.Addr()).Node == "" {
 		target.Addr = netip.AddrPortFrom(target.Addr.Addr(), closedPort)
 	}
 

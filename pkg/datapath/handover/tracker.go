@@ -119,6 +119,8 @@ type Tracker struct {
 	mustListClients bool
 	backendChecks   map[netip.AddrPort]*backendCheck
 	runningChecks   sync.WaitGroup
+	// peer is View.Peer of the last Update that found a handover.
+	peer func(netip.Addr) Peer
 	// duePrompts are the connections that the kernel must reset before their clients are tickled. The last Update has
 	// returned the state that resets plannedPrompts.
 	duePrompts, plannedPrompts []model.Connection
@@ -170,6 +172,7 @@ func (t *Tracker) Update(view View) model.Handovers {
 		return model.Handovers{}
 	}
 	now := time.Now()
+	t.peer = view.Peer
 	t.updateKeeping(view, now)
 	t.updatePassing(view, now)
 	model.Wake(t.wake)

@@ -334,14 +334,15 @@ func TestAnOldHolderGivesUpOnlyTheBackendsThatItCannotReach(t *testing.T) {
 	}
 	for name, test := range map[string]struct {
 		err, atClosedPort error
-		givesUp           bool
+		isNode, givesUp   bool
 	}{
-		"an answer":           {nil, healthcheck.ErrNoAnswer, false},
-		"a closed port":       {syscall.ECONNREFUSED, syscall.ECONNREFUSED, false},
-		"a full listen queue": {healthcheck.ErrNoAnswer, syscall.ECONNREFUSED, false},
-		"no free socket":      {healthcheck.ErrNotMade, healthcheck.ErrNotMade, false},
-		"no answer":           {healthcheck.ErrNoAnswer, healthcheck.ErrNoAnswer, true},
-		"no route":            {syscall.ENETUNREACH, syscall.ENETUNREACH, true},
+		"an answer":               {nil, healthcheck.ErrNoAnswer, false, false},
+		"a closed port":           {syscall.ECONNREFUSED, syscall.ECONNREFUSED, false, false},
+		"a full listen queue":     {healthcheck.ErrNoAnswer, syscall.ECONNREFUSED, false, false},
+		"no free socket":          {healthcheck.ErrNotMade, healthcheck.ErrNotMade, false, false},
+		"no answer":               {healthcheck.ErrNoAnswer, healthcheck.ErrNoAnswer, false, true},
+		"no route":                {syscall.ENETUNREACH, syscall.ENETUNREACH, false, true},
+		"a NodePort without pods": {healthcheck.ErrNoAnswer, syscall.ECONNREFUSED, true, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			runOnNode(t, func(t *testing.T, n *fakeNode) {
@@ -352,6 +353,15 @@ func TestAnOldHolderGivesUpOnlyTheBackendsThatItCannotReach(t *testing.T) {
 				})
 				f := model.Frontend{Addr: vip, Port: rangePort, Proto: model.TCP}
 				view := holding()
+				if !test.isNode {
+					successor := view.Peer
+					view.Peer = func(addr netip.Addr) Peer {
+						if addr == other.Addr() {
+							return Peer{}
+						}
+						return successor(addr)
+					}
+				}
 				view.Departures = []Move{{VIP: vip, Peer: netip.MustParseAddr("192.0.2.2")}}
 				view.VIPs = model.VIPs{{
 					Addr: vip, PortRanges: []model.PortRange{{Frontend: f, Last: rangePort + 9, Leader: f}},
