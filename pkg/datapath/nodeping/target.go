@@ -53,6 +53,8 @@ type pathState struct {
 	missedTicks     int  // ticks with a ping since the last reply or passed Check
 	answersPings    bool // false if the node has never replied, or a firewall drops pings
 	dead            bool
+	// inheritsDeath is true while the path is dead only because of Target.WasDead, and has not been silent itself.
+	inheritsDeath bool
 
 	// distrustPingsUntil is the tick until which a ping reply does not prove that the node's pods work, because a kernel also
 	// answers while its node boots or shuts down. It is set when the path dies, and when the speaker's state changes.
@@ -138,6 +140,7 @@ func (s *pathState) updateLiveness(tick, patience int) {
 	switch {
 	case stoppedAnswering || staysDown:
 		s.dead = true
+		s.inheritsDeath = false
 		s.markMaybeRebooting()
 		s.distrustPingsUntil = tick + s.tickRate.toTicks(distrustPingsTime) // keep the node dead while it boots, even if it answers pings
 	case tick >= s.distrustPingsUntil:
@@ -145,6 +148,17 @@ func (s *pathState) updateLiveness(tick, patience int) {
 		s.bootState = notBooted
 	case onlyKernelAnswers:
 		s.dead = true
+	}
+}
+
+// reviveIfOnlyPrimaryIPFailed revives a new path to the pods of a dead node, if it answers while the node's primary IP
+// addresses still do not. The node has then lost only one of its networks, because a booting kernel would answer on
+// both. A Check cannot show that if no backend uses TCP.
+func (s *pathState) reviveIfOnlyPrimaryIPFailed(primaryIP *pathState) {
+	onlyPodsAnswer := s.answersPings && s.missedTicks <= 1 && primaryIP.dead && primaryIP.missedTicks >= suspectTicks
+	if s.inheritsDeath && s.Speaker == SpeakerRuns && onlyPodsAnswer {
+		s.dead = false
+		s.inheritsDeath = false
 	}
 }
 

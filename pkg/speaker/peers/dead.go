@@ -20,7 +20,8 @@ import (
 //   - The node's speaker is gone, and no backend accepts a connection for 1.8 s (see SpeakerState).
 //   - This speaker has just started to ping the path, and the node was already known to be dead (see ReportedDead).
 //
-// The node recovers when its speaker or a backend answers, or two minutes after its kernel has started to answer.
+// The node recovers when its speaker or a backend answers, or two minutes after its kernel has started to answer. It
+// also recovers if it was pinged only at its primary IP addresses, and turns out to answer only in the pod network.
 //
 // A node that fails pings is not dead if it answers in the other IP family, answers a keepalive, accepts or refuses a
 // connection to the speaker's TCP port, or has a backend that accepts a connection. Pings are used because keepalives
