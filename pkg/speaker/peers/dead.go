@@ -56,6 +56,18 @@ func (t *Table) speakerIsGone(node string) bool {
 	return t.input.Status.Joined && shouldRespond && !speaker.Responds()
 }
 
+// MayHaveFailed reports whether another node has been out of contact for longer than a short outage: its speaker has
+// not been heard from for RenewsWithin, and either that speaker should be running or Kubernetes has given the node up.
+// Unlike Dead, it does not need pings, but it is also true of some nodes whose pods work.
+func (t *Table) MayHaveFailed(name string) bool {
+	node := t.Node(name)
+	if node == nil || name == t.input.Self || t.speakers.Find(name).HeardWithin(RenewsWithin) {
+		return false
+	}
+	isCutOff, _ := t.CutOff()
+	return !kube.NodeReady(node) || (t.speakerIsGone(name) && !isCutOff)
+}
+
 // TakesTunnels reports whether traffic for the node's pods may be sent through tunnels. It is false if the node is
 // reachable only through the pod network, for example after its management link has failed.
 func (p Peer) TakesTunnels() bool {
