@@ -64,7 +64,7 @@ func newBackends(s *shared, v *view, path *datapath.Datapath) *backends {
 	})
 	b.drains = drain.NewTracker(drain.Config{
 		IPVS: c.Kernel.IPVS, Recorder: c.Recorder, Draining: c.Metrics.backendsDraining,
-		DSRAddresses: c.Kernel.Addresses.DSRAddresses, Notify: s.notify, Probe: c.ProbeBackend,
+		DSRAddresses: c.Kernel.Addresses.DSRAddresses, Notify: s.notify, Probe: c.ProbeBackend, FailedNodes: b.findFailedNodes,
 	})
 
 	b.tunnels = tunnels.New(tunnels.Config{Node: c.Node, Election: s.newLocator(), Prober: c.TunnelProber, PMTU: c.PMTU})

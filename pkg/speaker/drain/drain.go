@@ -1,6 +1,6 @@
 // Package drain tracks connection draining: backends that get no new connections but keep their established ones. It
-// counts their connections in IPVS, and probes pods that are no longer in any EndpointSlice. Package plan uses the
-// results to decide when to remove a backend.
+// counts their connections in IPVS, and probes pods that may be gone. Package plan uses the results to decide when to
+// remove a backend.
 //
 // A standby does not know the holder's connections, so it keeps a draining backend until the deadline. The scheduler mh
 // then chooses the same backends on both nodes.
@@ -40,6 +40,7 @@ type Tracker struct {
 	ipvs          datapath.IPVS
 	dsrAddresses  func() ([]netip.Addr, error)
 	probe         func(context.Context, model.Target) error
+	failedNodes   func(context.Context, []string) map[string]bool
 	notify        func()
 	recorder      Recorder
 	drainingGauge prometheus.Gauge
@@ -77,6 +78,7 @@ type backendState struct {
 	presence            healthcheck.Presence
 	// refusalLimit is how long a pod on the host network may refuse the probes, or 0 for a pod with its own address.
 	refusalLimit time.Duration
+	nodeToCheck  string // see plan.Drain.NodeToCheck
 }
 
 // Recorder records Kubernetes events, like client-go's record.EventRecorder.
@@ -94,6 +96,8 @@ type Config struct {
 	Draining prometheus.Gauge
 	// Notify is called when a drain has ended. It must not block.
 	Notify func()
+	// FailedNodes returns those of the given nodes that show no sign of life. It may block for a second.
+	FailedNodes func(ctx context.Context, nodes []string) map[string]bool
 	// Probe replaces the real TCP connections to draining pods. Only tests set it.
 	Probe func(context.Context, model.Target) error
 }
@@ -102,7 +106,7 @@ type Config struct {
 func NewTracker(config Config) *Tracker {
 	d := &Tracker{
 		ipvs: config.IPVS, dsrAddresses: config.DSRAddresses, probe: connectToPod, notify: config.Notify,
-		recorder: config.Recorder, drainingGauge: config.Draining,
+		failedNodes: config.FailedNodes, recorder: config.Recorder, drainingGauge: config.Draining,
 		draining: map[backendKey]*backendState{},
 	}
 	if config.Probe != nil {
@@ -221,8 +225,9 @@ func (d *Tracker) Update(vips []*v1alpha1.VIP, bound []model.Binding, result pla
 		}
 		known.canCountConnections = model.Binds(bound, item.Frontend.Addr) && !item.FailedHealthCheck && !item.TrafficEntersAtAnyNode
 		known.podPhase = item.Pod
+		known.nodeToCheck = item.NodeToCheck
 		known.refusalLimit = 0
-		if item.OnHostNetwork {
+		if item.OnHostNetwork && item.Pod == plan.PodUnlisted {
 			known.refusalLimit = item.Limit
 		}
 		known.proxyProtocol = d.planned.Find(item.Frontend.Addr).ProxyProtocolOf(item.Frontend)

@@ -17,8 +17,12 @@ import (
 // A pod can disappear from all EndpointSlices ("unlisted") for two reasons. If its labels were changed, it keeps
 // running, and its connections should drain. If it was force-deleted, its connections would hang until the drain times
 // out. To tell the two cases apart, the speaker opens TCP connections to unlisted pods while they drain.
+//
+// A pod that was evicted from a failed node stays listed as terminating, so it is probed too. But an ordinary
+// terminating pod may not answer either, for example because of a NetworkPolicy. So these probes count only while the
+// pod's node shows no sign of life.
 const (
-	// probePodsEvery is how often the speaker connects to each unlisted, draining pod. A longer interval leaves the
+	// probePodsEvery is how often the speaker connects to each of these pods. A longer interval leaves the
 	// connections of a dead pod hanging for longer.
 	probePodsEvery = 3 * time.Second
 	// podProbeTimeout is how long a pod may take to accept or refuse the connection. If it is too short, a slow pod
@@ -43,16 +47,21 @@ func (b *backendState) recordProbe(err error) (gone bool) {
 	return b.presence.Failures() >= failedProbesUntilDead || (b.refusalLimit > 0 && b.presence.HasRefusedFor(b.refusalLimit))
 }
 
-// RunPodProbes periodically checks whether the unlisted, draining pods are still alive, until the context is canceled.
+// RunPodProbes periodically checks whether the draining pods are still alive, until the context is canceled.
 func (d *Tracker) RunPodProbes(ctx context.Context) {
 	for range tick.Every(ctx, probePodsEvery, nil) {
 		d.probePods(ctx)
 	}
 }
 
-// probePods connects once to each draining pod that is in no EndpointSlice, even if the pod has several ports.
+// probePods connects once to each draining pod that may be gone, even if the pod has several ports.
 func (d *Tracker) probePods(ctx context.Context) {
-	ports := d.unlistedPods()
+	var failedNodes map[string]bool
+	if nodes := d.nodesToCheck(); len(nodes) > 0 {
+		failedNodes = d.failedNodes(ctx, nodes)
+	}
+
+	ports := d.choosePodsToProbe(failedNodes)
 	for pods := range slices.Chunk(slices.Collect(maps.Keys(ports)), maxConcurrentPodProbes) {
 		errs := make([]error, len(pods))
 		var probes sync.WaitGroup
@@ -69,20 +78,40 @@ func (d *Tracker) probePods(ctx context.Context) {
 		for i, pod := range pods {
 			answers[pod] = errs[i]
 		}
-		if d.recordPodProbes(answers) {
+		if d.recordPodProbes(answers, failedNodes) {
 			d.notify()
 		}
 	}
 }
 
-// unlistedPods returns one port to probe for each draining pod that is in no EndpointSlice.
-func (d *Tracker) unlistedPods() map[netip.Addr]model.Target {
+// nodesToCheck returns the nodes of the draining pods that are terminating and no longer serving.
+func (d *Tracker) nodesToCheck() []string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	nodes := map[string]bool{}
+	for _, backend := range d.draining {
+		if backend.nodeToCheck != "" && !backend.drained {
+			nodes[backend.nodeToCheck] = true
+		}
+	}
+	return slices.Collect(maps.Keys(nodes))
+}
+
+func (b *backendState) mayBeGone(failedNodes map[string]bool) bool {
+	return !b.drained && (b.podPhase == plan.PodUnlisted || failedNodes[b.nodeToCheck])
+}
+
+// choosePodsToProbe returns one port to probe for each draining pod that may be gone. It forgets the earlier probes of
+// all other pods.
+func (d *Tracker) choosePodsToProbe(failedNodes map[string]bool) map[netip.Addr]model.Target {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	pods := map[netip.Addr]model.Target{}
 	for key, backend := range d.draining {
-		if backend.podPhase == plan.PodUnlisted && !backend.drained {
+		if backend.mayBeGone(failedNodes) {
 			pods[key.backend.Addr()] = model.Target{Addr: key.backend, Check: model.Check{ProxyProtocol: backend.proxyProtocol}}
+		} else {
+			backend.presence = healthcheck.Presence{}
 		}
 	}
 	return pods
@@ -91,12 +120,12 @@ func (d *Tracker) unlistedPods() map[netip.Addr]model.Target {
 // recordPodProbes records which pods answered, ends the drains of dead pods, and reports whether it found one. It
 // handles a whole batch of pods in one pass over the drains, because the planner waits for the lock: with thousands of
 // drains, one pass per pod takes half a minute.
-func (d *Tracker) recordPodProbes(answers map[netip.Addr]error) (dead bool) {
+func (d *Tracker) recordPodProbes(answers map[netip.Addr]error, failedNodes map[string]bool) (dead bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for key, backend := range d.draining {
 		err, probed := answers[key.backend.Addr()]
-		if !probed || backend.podPhase != plan.PodUnlisted || backend.drained {
+		if !probed || !backend.mayBeGone(failedNodes) {
 			continue
 		}
 		if backend.recordProbe(err) {
