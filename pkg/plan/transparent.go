@@ -139,8 +139,8 @@ func markedServicesFor(service model.VirtualService) (outside, decap model.Virtu
 	outside.Frontend = service.Outside()
 	decap.Frontend = service.Decap()
 	// Turn off IPVS persistence. These services match a firewall mark, and with persistence IPVS would keep the VIP's
-	// port, although the pods may listen on a different port. Session affinity still works, because the Maglev
-	// scheduler then hashes only the client's address.
+	// port, although the pods may listen on a different port. The Maglev scheduler then hashes only the client's
+	// address, which keeps session affinity until the pods change.
 	outside.Persistence = 0
 	decap.Persistence = 0
 	outside.Backends = slices.Clone(service.Backends)

@@ -5,7 +5,7 @@
 //  1. The VIP copies the settings of its pool (pool_settings.go).
 //  2. Each port of the requester gets the pool's defaults, and loses what the pool forbids (port_settings.go).
 //  3. These ports join the ports of the other requesters on the address (spec.go).
-//  4. Five passes decide whether IPVS or the service proxy balances them (balancer.go).
+//  4. Six passes decide whether IPVS or the service proxy balances them (balancer.go).
 //
 // The service proxy is kube-proxy or its replacement, such as Cilium. Package controller defines the other terms.
 //

@@ -24,7 +24,7 @@ var works = map[Settings]Settings{
 	OtherScheduler:  Masquerade | DSR | backends | SourceHash,
 	PortRange:       balancing &^ (ServiceProxy | NodeBackends),
 	UDP:             balancing,
-	Affinity:        Transparent | DSR | backends | SourceHash | UDP,
+	Affinity:        DSR | backends | SourceHash | UDP,
 	Local:           balancing | PortRange | UDP,
 	SourceRanges:    balancing | PortRange | UDP | Affinity | Local,
 	ProxyProtocol:   Masquerade | backends | OtherScheduler | UDP | Local | SourceRanges,

@@ -114,6 +114,13 @@ var Table = []Rule{
 	{Setting: NodePorts, With: Local, Unless: ServiceProxy, Verdict: Noted,
 		Why: why("with externalTrafficPolicy Local, a NodePort drops connections until kube-proxy learns of a new pod, and the pods do not "+
 			"see client IPs", "use backends of kind Pods")},
+	{Setting: Affinity, With: Transparent, Unless: Local | NodeBackends, Verdict: Noted,
+		Why: why("forwarding mode Transparent cannot keep sessionAffinity when pods are added or removed. For example, a third pod "+
+			"takes a third of the clients", "if that matters more than the client's IP, set the forwarding mode to Masquerade")},
+	{Setting: Affinity, With: Masquerade, If: ECMP, Unless: Local | NodeBackends | StaticBackends | ProxyProtocol, Verdict: Noted,
+		Why: why("connections with sessionAffinity are masqueraded, and each node remembers only the clients that it has seen. "+
+			"After pods were added, another node can choose another pod",
+			"configure the routers to hash only IP addresses, or set the pool's maxAnnouncers to 1")},
 	{Setting: PortRange, With: UDP, Unless: Egress | StaticBackends, Verdict: Noted,
 		Why: why("UDP flows that a pod starts use the node's address as their source IP", "for RTP, set the annotation fairlead.dev/egress")},
 	{Setting: PortRange, With: Affinity, If: UDP, Verdict: Noted,
