@@ -155,7 +155,8 @@ func (s *pathState) updateLiveness(tick, patience int) {
 // addresses still do not. The node has then lost only one of its networks, because a booting kernel would answer on
 // both. A Check cannot show that if no backend uses TCP.
 func (s *pathState) reviveIfOnlyPrimaryIPFailed(primaryIP *pathState) {
-	onlyPodsAnswer := s.answersPings && s.missedTicks <= 1 && primaryIP.dead && primaryIP.missedTicks >= suspectTicks
+	podsAnswer := s.answersPings && s.missedTicks <= 1
+	onlyPodsAnswer := podsAnswer && primaryIP.dead && primaryIP.missedTicks >= suspectTicks
 	if s.inheritsDeath && s.Speaker == SpeakerRuns && onlyPodsAnswer {
 		s.dead = false
 		s.inheritsDeath = false
