@@ -156,8 +156,8 @@ func fromConnectionFlags(flags uint32) model.Forwarding {
 // otherForwarding stands for the IPVS forwarding methods that Fairlead never uses: bypass and local node.
 const otherForwarding model.Forwarding = 255
 
-// fromDestinations converts the destinations of a service to sorted backends. Converting the weight to uint16 loses
-// nothing, because the moby/ipvs library reads only 16 bits of it.
+// fromDestinations converts the destinations of a service to backends, in the same order. Converting the weight to uint16
+// loses nothing, because the moby/ipvs library reads only 16 bits of it.
 func fromDestinations(destinations []*ipvs.Destination) []model.Backend {
 	if len(destinations) == 0 {
 		return nil
@@ -172,6 +172,5 @@ func fromDestinations(destinations []*ipvs.Destination) []model.Backend {
 			})
 		}
 	}
-	slices.SortFunc(backends, model.Backend.Compare)
 	return backends
 }

@@ -15,6 +15,7 @@ import (
 type Fake struct {
 	mu                sync.Mutex
 	virtualServices   map[model.Frontend]model.VirtualService
+	added             map[model.Frontend][]netip.AddrPort // the backends in the order in which they were added
 	writes            []Change
 	failOn            func(Change) error
 	missingSchedulers []string // the schedulers that the simulated kernel does not have
@@ -24,9 +25,10 @@ type Fake struct {
 
 // NewFake returns a Fake with the given virtual services.
 func NewFake(virtualServices ...model.VirtualService) *Fake {
-	f := &Fake{virtualServices: map[model.Frontend]model.VirtualService{}}
+	f := &Fake{virtualServices: map[model.Frontend]model.VirtualService{}, added: map[model.Frontend][]netip.AddrPort{}}
 	for _, s := range virtualServices {
 		f.virtualServices[s.Frontend] = s
+		f.added[s.Frontend] = model.Map(s.Backends, func(b model.Backend) netip.AddrPort { return b.Addr })
 	}
 	return f
 }
@@ -81,6 +83,17 @@ func (f *Fake) VirtualService(frontend model.Frontend) (model.VirtualService, bo
 	return cloneService(s), ok, nil
 }
 
+// BackendsAsAdded behaves like Kernel.BackendsAsAdded.
+func (f *Fake) BackendsAsAdded(frontend model.Frontend) ([]model.Backend, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	backends := f.virtualServices[frontend].Backends
+	return model.Map(f.added[frontend], func(addr netip.AddrPort) model.Backend {
+		i, _ := slices.BinarySearchFunc(backends, model.Backend{Addr: addr}, model.Backend.Compare)
+		return backends[i]
+	}), nil
+}
+
 // Has behaves like Kernel.Has.
 func (f *Fake) Has(frontend model.Frontend) (bool, error) {
 	_, found, err := f.VirtualService(frontend)
@@ -105,6 +118,12 @@ func (f *Fake) Apply(changes []Change) (applied int, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return applyAll(changes, f.apply)
+}
+
+// ApplyAtOnce behaves like Kernel.ApplyAtOnce.
+func (f *Fake) ApplyAtOnce(changes []Change) error {
+	_, err := f.Apply(changes)
+	return err
 }
 
 func (f *Fake) apply(c Change) error {
@@ -134,6 +153,7 @@ func (f *Fake) writeVirtualService(c Change) error {
 	s, exists := f.virtualServices[c.Frontend]
 	if c.Op == DeleteService {
 		delete(f.virtualServices, c.Frontend)
+		delete(f.added, c.Frontend)
 		return nil
 	}
 	if c.Op == EditService && !exists {
@@ -166,12 +186,14 @@ func (f *Fake) writeBackend(c Change) error {
 	switch {
 	case c.Op == AddBackend && !found:
 		s.Backends = slices.Insert(s.Backends, i, c.Backend)
+		f.added[c.Frontend] = append(f.added[c.Frontend], c.Backend.Addr)
 	case c.Op == AddBackend, c.Op == EditBackend && found:
 		s.Backends[i] = c.Backend
 	case c.Op == EditBackend:
 		return unix.ENOENT
 	case c.Op == DeleteBackend && found:
 		s.Backends = slices.Delete(s.Backends, i, i+1)
+		f.added[c.Frontend] = slices.DeleteFunc(f.added[c.Frontend], func(addr netip.AddrPort) bool { return addr == c.Backend.Addr })
 	case c.Op == DeleteBackend:
 	default:
 		return fmt.Errorf("%s is not a change", c.Op)

@@ -31,6 +31,13 @@ func flowService(scheduler model.Scheduler, weights ...uint16) model.VirtualServ
 	return s
 }
 
+// lastBackends returns a virtual service with only the last backends of flowService.
+func lastBackends(count int, weights []uint16) model.VirtualService {
+	s := flowService(model.MaglevByPort, weights...)
+	s.Backends = s.Backends[len(weights)-count:]
+	return s
+}
+
 // backendsByFlow applies a history of states of one virtual service to a fresh node. It returns the backend of each
 // flow in the last state, by source port. The backend is empty if the flow gets no answer.
 func backendsByFlow(t *testing.T, history ...model.VirtualService) []string {
@@ -38,6 +45,7 @@ func backendsByFlow(t *testing.T, history ...model.VirtualService) []string {
 	return backendsByFlowAfter(t, func(k *Kernel) {
 		for _, state := range history {
 			apply(t, k, state)
+			sortBackends(t, k, state.Frontend)
 		}
 	})
 }
@@ -134,6 +142,8 @@ func TestKernelAllNodesSendAFlowToTheSameBackend(t *testing.T) {
 			flowService(model.MaglevByPort, heavier...)},
 		"after another scheduler": {flowService(rr, all...),
 			flowService(model.MaglevByPort, drained...)},
+		"after backends came in descending order": {lastBackends(2, all), lastBackends(5, all), lastBackends(8, all)},
+		"after a backend came during a drain":     {lastBackends(7, drained), lastBackends(8, drained)},
 		"after a drain, by source address only": {flowService(model.Maglev, all...),
 			flowService(model.Maglev, drained...)},
 	} {
@@ -150,12 +160,13 @@ func TestKernelAllNodesSendAFlowToTheSameBackend(t *testing.T) {
 	}
 	// A different order of the backends gives a different table, so the comparison is meaningful.
 	last := flowService(model.MaglevByPort, all...)
-	without := last
-	without.Backends = last.Backends[1:]
-	t.Logf("%d of %d flows get another backend where the first one was added last",
-		countMoved(backendsByFlow(t, last), backendsByFlow(t, without, last)), flows)
-	if countMoved(backendsByFlow(t, last), backendsByFlow(t, flowService(rr, all...))) == 0 {
-		t.Error("the schedulers rr and mh map all flows alike: the comparison is meaningless")
+	unsorted := backendsByFlowAfter(t, func(k *Kernel) {
+		for _, count := range []int{2, 5, 8} {
+			apply(t, k, lastBackends(count, all))
+		}
+	})
+	if countMoved(backendsByFlow(t, last), unsorted) == 0 {
+		t.Error("the order of the backends moves no flow: the comparison is meaningless")
 	}
 }
 

@@ -4,10 +4,8 @@
 // these services. The package never deletes a service with an address that the caller does not own
 // (see Diff), and never flushes the table.
 //
-// Two nodes with the same destinations may schedule some flows differently. The kernel appends new
-// destinations to its list, whatever their address, and the table of the scheduler mh depends on
-// the order of the list. In a test with the reverse order, 15 of 1500 flows moved to another
-// backend.
+// The table of the scheduler mh depends on the order in which the destinations were added. Diff ignores that order, and
+// Reinsertions corrects it.
 //
 // A Kernel works in the network namespace at the path Config.Namespace. If the path is empty, it works in the namespace
 // of the thread that calls New. The caller must then be in the same namespace for every call of a method.

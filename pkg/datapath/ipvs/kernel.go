@@ -237,6 +237,12 @@ func (k *Kernel) getService(f model.Frontend) (*ipvs.Service, error) {
 }
 
 func (k *Kernel) listBackends(service *ipvs.Service) ([]model.Backend, error) {
+	backends, err := k.listBackendsNewestFirst(service)
+	slices.SortFunc(backends, model.Backend.Compare)
+	return backends, err
+}
+
+func (k *Kernel) listBackendsNewestFirst(service *ipvs.Service) ([]model.Backend, error) {
 	var destinations []*ipvs.Destination
 	err := k.withHandle(func(h handle) (err error) {
 		destinations, err = h.GetDestinations(service)

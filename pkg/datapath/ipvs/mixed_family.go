@@ -61,21 +61,21 @@ func (h *mixedFamilyHandle) NewDestination(s *ipvs.Service, d *ipvs.Destination)
 	if d.AddressFamily == s.AddressFamily {
 		return h.Handle.NewDestination(s, d)
 	}
-	return h.write(cmdNewDest, s, d)
+	return h.WriteDestinations(s, []destinationWrite{{AddBackend, d}})
 }
 
 func (h *mixedFamilyHandle) UpdateDestination(s *ipvs.Service, d *ipvs.Destination) error {
 	if d.AddressFamily == s.AddressFamily {
 		return h.Handle.UpdateDestination(s, d)
 	}
-	return h.write(cmdSetDest, s, d)
+	return h.WriteDestinations(s, []destinationWrite{{EditBackend, d}})
 }
 
 func (h *mixedFamilyHandle) DelDestination(s *ipvs.Service, d *ipvs.Destination) error {
 	if d.AddressFamily == s.AddressFamily {
 		return h.Handle.DelDestination(s, d)
 	}
-	return h.write(cmdDelDest, s, d)
+	return h.WriteDestinations(s, []destinationWrite{{DeleteBackend, d}})
 }
 
 // Commands and attributes of the generic netlink interface of IPVS (linux/ip_vs.h).
@@ -102,8 +102,11 @@ const (
 	attrDestFamily     = 11
 )
 
-// write sends one command for a destination and waits for the kernel's answer.
-func (h *mixedFamilyHandle) write(command uint8, s *ipvs.Service, d *ipvs.Destination) error {
+var destinationCommands = map[Op]uint8{AddBackend: cmdNewDest, EditBackend: cmdSetDest, DeleteBackend: cmdDelDest}
+
+// WriteDestinations sends all writes in one datagram, and returns the first error. The kernel has made them when the
+// system call returns.
+func (h *mixedFamilyHandle) WriteDestinations(s *ipvs.Service, writes []destinationWrite) error {
 	if h.netlinkFamily == 0 {
 		family, err := netlink.GenlFamilyGet("IPVS")
 		if err != nil {
@@ -111,6 +114,44 @@ func (h *mixedFamilyHandle) write(command uint8, s *ipvs.Service, d *ipvs.Destin
 		}
 		h.netlinkFamily = family.ID
 	}
+
+	var datagram []byte
+	var request *nl.NetlinkRequest
+	for i, write := range writes {
+		request = nl.NewNetlinkRequest(int(h.netlinkFamily), 0)
+		if i == len(writes)-1 {
+			request.Flags |= unix.NLM_F_ACK // the kernel answers the others only if they fail
+		}
+		request.AddData(&nl.Genlmsg{Command: destinationCommands[write.op], Version: 1})
+		request.AddData(serviceAttribute(s))
+		request.AddData(destinationAttribute(write.destination))
+		datagram = append(datagram, request.Serialize()...)
+	}
+	if err := unix.Sendto(h.socket.Socket.GetFd(), datagram, 0, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
+		return err
+	}
+	return h.firstErrorUpTo(request.Seq)
+}
+
+// firstErrorUpTo reads the kernel's answers up to that for the request with a sequence number.
+func (h *mixedFamilyHandle) firstErrorUpTo(last uint32) (first error) {
+	for {
+		answers, _, err := h.socket.Socket.Receive()
+		if err != nil {
+			return err
+		}
+		for _, answer := range answers {
+			if code := int32(binary.NativeEndian.Uint32(answer.Data)); code != 0 && first == nil {
+				first = unix.Errno(-code)
+			}
+			if answer.Header.Seq == last {
+				return first
+			}
+		}
+	}
+}
+
+func destinationAttribute(d *ipvs.Destination) *nl.RtAttr {
 	dest := nl.NewRtAttr(attrDest|unix.NLA_F_NESTED, nil)
 	dest.AddRtAttr(attrDestAddress, d.Address)
 	dest.AddRtAttr(attrDestPort, bigEndian(d.Port))
@@ -119,14 +160,7 @@ func (h *mixedFamilyHandle) write(command uint8, s *ipvs.Service, d *ipvs.Destin
 	dest.AddRtAttr(attrDestUpper, nl.Uint32Attr(d.UpperThreshold))
 	dest.AddRtAttr(attrDestLower, nl.Uint32Attr(d.LowerThreshold))
 	dest.AddRtAttr(attrDestFamily, nl.Uint16Attr(d.AddressFamily))
-
-	request := nl.NewNetlinkRequest(int(h.netlinkFamily), unix.NLM_F_ACK)
-	request.Sockets = map[int]*nl.SocketHandle{unix.NETLINK_GENERIC: h.socket}
-	request.AddData(&nl.Genlmsg{Command: command, Version: 1})
-	request.AddData(serviceAttribute(s))
-	request.AddData(dest)
-	_, err := request.Execute(unix.NETLINK_GENERIC, 0)
-	return err
+	return dest
 }
 
 // serviceAttribute names a virtual service: by its firewall mark if it has one, or else by its address.

@@ -32,6 +32,12 @@ func (None) OpenConnections(model.Frontend) (map[netip.AddrPort]int, error) { re
 // Apply returns ErrNoIPVS.
 func (None) Apply([]Change) (int, error) { return 0, ErrNoIPVS }
 
+// BackendsAsAdded returns no backends.
+func (None) BackendsAsAdded(model.Frontend) ([]model.Backend, error) { return nil, nil }
+
+// ApplyAtOnce returns ErrNoIPVS.
+func (None) ApplyAtOnce([]Change) error { return ErrNoIPVS }
+
 // MissingModule reports that the IPVS module itself is missing.
 func (None) MissingModule() model.MissingModule { return model.MissingModule{Module: model.ModuleIPVS} }
 

@@ -7,8 +7,8 @@ import (
 	"github.com/moby/ipvs"
 )
 
-// handle is the subset of the methods of *ipvs.Handle (library moby/ipvs) that this package uses. A handle is one
-// netlink socket.
+// handle is the subset of the methods of *ipvs.Handle (library moby/ipvs) that this package uses, and
+// WriteDestinations. A handle is one netlink socket.
 type handle interface {
 	NewService(*ipvs.Service) error
 	UpdateService(*ipvs.Service) error
@@ -18,6 +18,7 @@ type handle interface {
 	NewDestination(*ipvs.Service, *ipvs.Destination) error
 	UpdateDestination(*ipvs.Service, *ipvs.Destination) error
 	DelDestination(*ipvs.Service, *ipvs.Destination) error
+	WriteDestinations(*ipvs.Service, []destinationWrite) error
 	GetDestinations(*ipvs.Service) ([]*ipvs.Destination, error)
 	GetConfig() (*ipvs.Config, error)
 	SetConfig(*ipvs.Config) error
