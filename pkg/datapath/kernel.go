@@ -37,6 +37,7 @@ type Sysctls interface {
 	ForwardingChanges() ([]model.ForwardingChange, error)
 	Apply() ([]string, error)
 	KeepConnections(keep bool) error
+	SuspendConnExpiry() (wasOn bool, err error)
 	ShortTimeouts() []string
 	StrictConntrack() bool
 	ConfigureDSR() ([]string, error)
@@ -73,7 +74,9 @@ type IPVS interface {
 	VirtualService(model.Frontend) (model.VirtualService, bool, error)
 	Connections(model.Frontend) (map[netip.AddrPort]int, error)
 	OpenConnections(model.Frontend) (map[netip.AddrPort]int, error)
+	BackendsAsAdded(model.Frontend) ([]model.Backend, error)
 	Apply([]ipvs.Change) (int, error)
+	ApplyAtOnce([]ipvs.Change) error
 }
 
 // Addresses manages the node's interfaces and VIPs: see package netif.

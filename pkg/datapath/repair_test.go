@@ -272,6 +272,8 @@ func (s *fakeSysctls) KeepConnections(keep bool) error {
 	return nil
 }
 
+func (s *fakeSysctls) SuspendConnExpiry() (bool, error) { return false, errors.ErrUnsupported }
+
 func (s *fakeSysctls) StrictConntrack() bool { return false }
 
 func (s *fakeSysctls) ShortTimeouts() []string { return nil }

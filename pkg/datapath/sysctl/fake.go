@@ -14,7 +14,7 @@ type Fake struct {
 	pendingChanges []string
 	err            error
 
-	strictConntrack atomic.Bool
+	strictConntrack, keepsConnections atomic.Bool
 }
 
 // NewFake returns a Fake whose first successful Apply reports the pending sysctls as changed.
@@ -64,8 +64,17 @@ func (f *Fake) StrictConntrack() bool { return f.strictConntrack.Load() }
 // SetStrictConntrack simulates nf_conntrack_tcp_loose=0.
 func (f *Fake) SetStrictConntrack(strict bool) { f.strictConntrack.Store(strict) }
 
-// KeepConnections does nothing.
-func (f *Fake) KeepConnections(bool) error { return nil }
+// KeepConnections works like Sysctls.KeepConnections.
+func (f *Fake) KeepConnections(keep bool) error {
+	f.keepsConnections.Store(keep)
+	return nil
+}
+
+// SuspendConnExpiry works like Sysctls.SuspendConnExpiry.
+func (f *Fake) SuspendConnExpiry() (bool, error) { return !f.keepsConnections.Swap(true), nil }
+
+// ExpiresConnections reports whether expire_nodest_conn is 1.
+func (f *Fake) ExpiresConnections() bool { return !f.keepsConnections.Load() }
 
 // Apply works like Sysctls.Apply.
 func (f *Fake) Apply() (changed []string, err error) {
