@@ -62,7 +62,7 @@ func layer2SiteWith(t *testing.T, modes []mode) *run {
 	r := newRun(t, "client", "10.87.100.", "fd87::100:", modes)
 	r.restore = r.moveToN1
 	n3 := r.retire("n3")
-	n3.Spec.PodCIDR, n3.Spec.PodCIDRs = "10.245.3.0/24", []string{"10.245.3.0/24", "fd00:245:3::/64"}
+	n3.Spec.PodCIDR, n3.Spec.PodCIDRs = "10.245.3.0/24", []string{"10.245.3.0/24", "fd00:245:0:3::/64"}
 	r.join(n3)
 	for i, node := range nodes {
 		r.label(node, "ingress: 'yes'")

@@ -161,7 +161,7 @@ func TestWhatClientsOfARoutedAddressNotice(t *testing.T) {
 // cutScript separates a node from the API server, the other nodes and their pods, but not from the router.
 const cutScript = `nft -f - <<END
 define four = { 10.87.0.1, 10.87.0.2, 10.244.1.0/24, 10.244.2.0/24, 172.30.0.0/16 }
-define six = { fd87::1, fd87::2, fd00:244:1::/64, fd00:244:2::/64, fd30::/16 }
+define six = { fd87::1, fd87::2, fd00:244:0:1::/64, fd00:244:0:2::/64, fd30::/16 }
 table inet cut {
   chain in { type filter hook prerouting priority -500; ip saddr \$four drop; ip6 saddr \$six drop; }
   chain out { type filter hook postrouting priority 500; ip daddr \$four drop; ip6 daddr \$six drop; }

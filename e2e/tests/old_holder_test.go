@@ -158,7 +158,7 @@ func TestClientsGetAResetWhenTheOldHolderStopsAnswering(t *testing.T) {
 
 func TestClientsGetAResetIfTheOldHolderCannotReachTheirPod(t *testing.T) {
 	n := oldHolderSite(t, isReset)
-	const routes = "ip route %[1]s blackhole 10.244.3.0/25; ip route %[1]s blackhole fd00:244:3::/65"
+	const routes = "ip route %[1]s blackhole 10.244.3.0/25; ip route %[1]s blackhole fd00:244:0:3::/65"
 	must(t, n.runWithIdleClients(outsideHosts, func() {
 		n.runOn("n1", fmt.Sprintf(routes, "add"), fmt.Sprintf(routes, "delete"))
 		n.moveAllTo("n2")

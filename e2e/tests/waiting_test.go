@@ -212,7 +212,7 @@ func TestWaitingClientsLearnOfARemovedBackend(t *testing.T) {
 		must(t, n.DeletePod(ctx, "news-1"))
 		must(t, scenario.Until(ctx, func() error {
 			table, err := n.Output(ctx, "n1", "sh", "-c", scenario.InAllNamespaces("ipvsadm -Ln"))
-			if strings.Contains(table, "-> 10.244.3.") || strings.Contains(table, "-> [fd00:244:3:") {
+			if strings.Contains(table, "-> 10.244.3.") || strings.Contains(table, "-> [fd00:244:0:3:") {
 				return fmt.Errorf("the pod is still a backend:\n%s", table)
 			}
 			return err

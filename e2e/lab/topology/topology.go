@@ -113,15 +113,16 @@ func (f Families) NodeAddresses(i int) []netip.Prefix {
 	return f.prefixes(fmt.Sprintf("10.87.0.%d/16", i), fmt.Sprintf("fd87::%d/64", i))
 }
 
-// PodCIDRs returns the pod ranges of node i.
+// PodCIDRs returns the pod ranges of node i. As in most clusters, the node's number is the fourth group of the IPv6 range.
+// Pods of different nodes can then have the same hash in the IPVS scheduler mh.
 func (f Families) PodCIDRs(i int) []netip.Prefix {
-	return f.prefixes(fmt.Sprintf("10.244.%d.0/24", i), fmt.Sprintf("fd00:244:%d::/64", i))
+	return f.prefixes(fmt.Sprintf("10.244.%d.0/24", i), fmt.Sprintf("fd00:244:0:%d::/64", i))
 }
 
 // PodAddresses returns the addresses of the k-th pod that was added to node i, counted from 1.
 func (f Families) PodAddresses(i, k int) []netip.Prefix {
 	return f.prefixes(fmt.Sprintf("10.244.%d.%d/32", i, k+1),
-		fmt.Sprintf("fd00:244:%d::%d/128", i, k+1))
+		fmt.Sprintf("fd00:244:0:%d::%d/128", i, k+1))
 }
 
 // MaxPods is the number of pods that can be added to a node during a run. Addresses are not
@@ -130,7 +131,7 @@ const MaxPods = 250
 
 // podGateways returns a node's addresses towards its pods.
 func (f Families) podGateways(i int) []netip.Prefix {
-	return f.prefixes(fmt.Sprintf("10.244.%d.1/32", i), fmt.Sprintf("fd00:244:%d::1/128", i))
+	return f.prefixes(fmt.Sprintf("10.244.%d.1/32", i), fmt.Sprintf("fd00:244:0:%d::1/128", i))
 }
 
 func (f Families) gateways() []netip.Prefix {

@@ -32,8 +32,8 @@ func TestAddressesOfNodes(t *testing.T) {
 	}{
 		{dual, dual.NodeAddresses(1), "10.87.0.1/16,fd87::1/64"},
 		{dual, dual.NodeAddresses(12), "10.87.0.12/16,fd87::12/64"},
-		{dual, dual.PodCIDRs(3), "10.244.3.0/24,fd00:244:3::/64"},
-		{dual, dual.PodAddresses(3, 1), "10.244.3.2/32,fd00:244:3::2/128"},
+		{dual, dual.PodCIDRs(3), "10.244.3.0/24,fd00:244:0:3::/64"},
+		{dual, dual.PodAddresses(3, 1), "10.244.3.2/32,fd00:244:0:3::2/128"},
 		{dual, Families{V6: true}.NodeAddresses(2), "fd87::2/64"},
 		{dual, Families{V4: true}.API(), "172.30.0.1/30"},
 	} {
@@ -111,8 +111,8 @@ func TestOnlyNodesKnowPodNetworks(t *testing.T) {
 		return routes
 	}
 	want := []string{
-		"10.244.1.0/24 by 10.87.0.1", "fd00:244:1::/64 by fd87::1", "10.244.3.0/24 by 10.87.0.3",
-		"fd00:244:3::/64 by fd87::3",
+		"10.244.1.0/24 by 10.87.0.1", "fd00:244:0:1::/64 by fd87::1", "10.244.3.0/24 by 10.87.0.3",
+		"fd00:244:0:3::/64 by fd87::3",
 	}
 	if got := pods(dual.NodeHost(2, []int{1, 2, 3})); !slices.Equal(got, want) {
 		t.Errorf("n2 has %v, want %v", got, want)

@@ -151,7 +151,7 @@ var nodeRules = map[string]string{
 	"drop-admitted": `chain input { type filter hook input priority 0; iifname { "tunl0", "ip6tnl0" } drop; }`,
 	"silent": `chain servers { type filter hook input priority 200; th dport { PORTS } meta l4proto { tcp, udp } drop; }
 		chain pods { type filter hook postrouting priority 200; meta l4proto != { tcp, udp } accept
-			ip daddr 10.244.NUMBER.0/24 drop; ip6 daddr fd00:244:NUMBER::/64 drop; }`,
+			ip daddr 10.244.NUMBER.0/24 drop; ip6 daddr fd00:244:0:NUMBER::/64 drop; }`,
 }
 
 // setOtherPrograms sets the rules and the addresses that other programs have on a node.
