@@ -18,14 +18,13 @@ const tablePage = "../../docs/operate/planned-moves.md"
 
 // A cell of the manual's table begins with one of these promises.
 const (
-	allContinue       = "continue"
-	nearlyAllContinue = "nearly all continue"
-	someBreak         = "some break"
-	allBreak          = "break"
+	allContinue = "continue"
+	someBreak   = "some break"
+	allBreak    = "break"
 )
 
 // promises are in order, from the strongest to the weakest.
-var promises = []string{allContinue, nearlyAllContinue, someBreak, allBreak}
+var promises = []string{allContinue, someBreak, allBreak}
 
 // unplayedMark ends each cell that no operation plays.
 const unplayedMark = "†"
@@ -118,9 +117,7 @@ func promiseOf(m *mode, exceptions []exception) string {
 			continue
 		}
 		promise := allBreak
-		if e.limit > 0 {
-			promise = nearlyAllContinue
-		} else if len(e.servers) > 0 {
+		if len(e.servers) > 0 {
 			promise = someBreak
 		}
 		weakest = max(weakest, slices.Index(promises, promise))
@@ -219,20 +216,20 @@ func TestTheManualsTablePromisesWhatTheLabEnforces(t *testing.T) {
 func TestAWrongCellOfTheManualIsFound(t *testing.T) {
 	events := []playedEvent{{
 		event: "A move", modes: []mode{{forwarding: transparent}},
-		exceptions: []exception{{rows: isTransparent, kinds: []traffic.Kind{traffic.Reset}, limit: 2}},
+		exceptions: []exception{{rows: isTransparent, kinds: []traffic.Kind{traffic.Reset}, servers: []string{"web-1"}}},
 	}}
 	compare := func(row string) []string {
 		return compareTable("\n| event | `Transparent` | `Local` |\n|---|---|---|\n"+row+"\n\n", events)
 	}
-	if problems := compare("| A [move](x.md) | nearly all continue | **break** † |"); len(problems) > 0 {
+	if problems := compare("| A [move](x.md) | some break | **break** † |"); len(problems) > 0 {
 		t.Errorf("a correct table has the problems %q", problems)
 	}
 	for name, row := range map[string]string{
 		"a stronger promise":        "| A move | continue | break † |",
-		"a weaker promise":          "| A move | some break | break † |",
-		"an unknown promise":        "| A move | nearly all continue | survive † |",
-		"a played cell with a mark": "| A move | nearly all continue † | break † |",
-		"an unplayed cell without":  "| A move | nearly all continue | break |",
+		"a weaker promise":          "| A move | break | break † |",
+		"an unknown promise":        "| A move | some break | survive † |",
+		"a played cell with a mark": "| A move | some break † | break † |",
+		"an unplayed cell without":  "| A move | some break | break |",
 		"a missing row":             "| A drain | continue † | break † |",
 	} {
 		if problems := compare(row); len(problems) != 1 {
