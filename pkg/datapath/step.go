@@ -80,6 +80,7 @@ func (s *applyStep) run(ctx context.Context) error {
 	// 4. Change IPVS, as far as the time budget allows.
 	s.probeHostPorts()
 	s.syncIPVS(bound)
+	s.sortBackends(bound)
 	s.scheduleBackendRestore()
 
 	// 5. Write the final nftables rules: open the new ports.
