@@ -14,10 +14,8 @@ func TestOnlyPodsWithUDPNeedTheFragmenter(t *testing.T) {
 			asked = true
 			return 0, netip.Addr{}
 		}})
-		prober.input.Store(&probeInput{NodeState: model.NodeState{VIPs: model.Serving(model.VirtualService{
-			Frontend: model.Frontend{Addr: vip6, Port: 53, Proto: proto}.Decap(),
-			Backends: []model.Backend{{Addr: netip.MustParseAddrPort("[fd44::2]:53")}},
-		})}})
+		services := servicesOf(model.Frontend{Addr: vip6, Port: 53, Proto: proto}, "[fd44::2]:53")
+		prober.input.Store(&probeInput{NodeState: model.NodeState{VIPs: model.Serving(services...)}})
 		(&fragmenter{prober: prober}).sync(t.Context())
 		if asked != (proto == model.UDP) {
 			t.Errorf("the fragmenter asks for the MTU of a pod with %s: %v", proto, asked)

@@ -74,10 +74,7 @@ func newNetwork(t *testing.T, nodes, entries, ports int, start faults) *network 
 		var servers []model.VirtualService
 		for port := range ports {
 			for vip, pod := range map[netip.Addr]string{vip4: "10.244.0.2:80", vip6: "[fd44::2]:80"} {
-				servers = append(servers, model.VirtualService{
-					Frontend: model.Frontend{Addr: vip, Port: uint16(80 + port), Proto: model.TCP}.Decap(),
-					Backends: []model.Backend{{Addr: netip.MustParseAddrPort(pod)}},
-				})
+				servers = append(servers, servicesOf(model.Frontend{Addr: vip, Port: uint16(80 + port), Proto: model.TCP}, pod)...)
 			}
 		}
 		trials.Set(model.NodeState{VIPs: model.Serving(servers...), Shared: model.Shared{TunnelEndpoints: addressesOf(name)}},
@@ -85,6 +82,12 @@ func newNetwork(t *testing.T, nodes, entries, ports int, start faults) *network 
 		running.Go(func() { trials.Run(ctx) })
 	}
 	return n
+}
+
+// servicesOf returns the virtual services of a port with one pod on the node: the one without a mark, and the one for tunnels.
+func servicesOf(port model.Frontend, pod string) []model.VirtualService {
+	backends := []model.Backend{{Addr: netip.MustParseAddrPort(pod)}}
+	return []model.VirtualService{{Frontend: port, Backends: backends}, {Frontend: port.Decap(), Backends: backends}}
 }
 
 func (n *network) newNode(name string) *Prober {

@@ -9,8 +9,9 @@ import (
 
 func TestProbesIgnoreDrainingPodsOfOtherNodes(t *testing.T) {
 	remote, local := netip.MustParseAddrPort("[fd44::1]:80"), netip.MustParseAddrPort("[fd44::2]:80")
-	input := probeInput{NodeState: model.NodeState{VIPs: model.Serving(model.VirtualService{
-		Frontend: model.Frontend{Addr: vip6, Port: 80, Proto: model.TCP}.Decap(),
+	port := model.Frontend{Addr: vip6, Port: 80, Proto: model.TCP}
+	input := probeInput{NodeState: model.NodeState{VIPs: model.Serving(model.VirtualService{Frontend: port}, model.VirtualService{
+		Frontend: port.Decap(),
 		Backends: []model.Backend{{Addr: remote, Forwarding: model.Tunnel}, {Addr: local, Weight: 1}},
 	})}}
 	if targets := input.targets(true); len(targets) != 1 || targets[0].localBackend != local.Addr() {
