@@ -19,6 +19,7 @@ type twoNodes struct{}
 
 func (twoNodes) Entries(netip.Addr) []string           { return []string{"holder"} }
 func (twoNodes) Partners() []string                    { return []string{"holder"} }
+func (twoNodes) Senders() []string                     { return []string{"holder"} }
 func (twoNodes) LivedSince(string, time.Duration) bool { return false }
 
 func (twoNodes) Addresses(node string) []netip.Addr {

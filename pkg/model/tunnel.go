@@ -73,7 +73,7 @@ const (
 	StepClientACK    ProbeStep = "ack"       // the client's ACK has passed them too, although that node saw no SYN-ACK
 )
 
-// EthernetMTU is the largest MTU that tunnels use.
+// EthernetMTU is the largest MTU that tunnels use until probes have shown that jumbo frames arrive.
 const EthernetMTU = 1500
 
 // TunnelMTU holds the size limits for tunneled packets.

@@ -28,6 +28,8 @@ type faults struct {
 	frozenNode string
 	// podMTU is the MTU of the routes to pods of other nodes.
 	podMTU int
+	// nodeMTU returns the MTU of a node's interface. The default is 1500.
+	nodeMTU func(node string) int
 	// blocksTCP says that no TCP passes between the nodes.
 	blocksTCP bool
 	// rejectsClient reports whether source ranges drop a tunneled packet with a source address.
@@ -102,6 +104,9 @@ func (n *network) newNode(name string) *Prober {
 		},
 		Route: func(to netip.Addr) (int, netip.Addr) {
 			mtu := 1500
+			if of := n.now().nodeMTU; of != nil {
+				mtu = of(name)
+			}
 			if pods := n.now().podMTU; pods > 0 && (to.String() == "10.244.0.2" || to.String() == "fd44::2") {
 				mtu = pods
 			}
@@ -188,6 +193,8 @@ func (v clusterView) Entries(netip.Addr) []string        { return v.entries }
 func (v clusterView) Addresses(node string) []netip.Addr { return addressesOf(node) }
 
 func (v clusterView) LivedSince(node string, _ time.Duration) bool { return node != v.now().frozenNode }
+
+func (v clusterView) Senders() []string { return v.Partners() }
 
 func (v clusterView) Partners() []string {
 	return slices.DeleteFunc(slices.Clone(v.names), func(node string) bool { return node == v.self })

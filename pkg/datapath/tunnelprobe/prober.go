@@ -11,6 +11,8 @@
 // A round counts only if the partner confirms that the packets were sent, so a slow partner does not make the tunnels
 // look broken. A node runs one round at a time for each IP family, however large the cluster is.
 //
+// These packets have at most 1,500 bytes. Jumbo frames have probes of their own: see jumbo.go.
+//
 // The package also fragments IPv6 datagrams that leave a tunnel too large for a pod: see fragment.go.
 package tunnelprobe
 
@@ -73,6 +75,8 @@ type Cluster interface {
 	Entries(vip netip.Addr) []string
 	// Partners returns the other nodes whose speakers are alive and take part in tunnel probes, sorted.
 	Partners() []string
+	// Senders returns the partners, and the nodes whose kernels may still send through tunnels while their speakers are away.
+	Senders() []string
 	// Addresses returns the addresses of a node, preferred ones first.
 	Addresses(node string) []netip.Addr
 	// LivedSince reports whether the speaker of a node is known to have been alive during the last period of length
@@ -185,7 +189,7 @@ func (pr *Prober) probeFamily(ctx context.Context, is6 bool) {
 		hasBackends := w.hasBackends(is6)
 		if endpoint != f.endpoint {
 			isFirstEndpoint := endpoint.IsValid() && !f.endpoint.IsValid()
-			f = &familyState{endpoint: endpoint}
+			f = &familyState{endpoint: endpoint, jumbo: jumboState{mtuBySender: map[string]int{}}}
 			if isFirstEndpoint {
 				f.nextRoundAt = time.Now().Add(idleStartDelay)
 			}
@@ -204,7 +208,7 @@ func (pr *Prober) probeFamily(ctx context.Context, is6 bool) {
 			if is6 {
 				fragmenter.sync(ctx)
 			}
-			pr.publishResult(f, is6, fragmenter.threshold)
+			pr.publishResult(f, is6, f.tunnelMTU(w), fragmenter.threshold)
 		}
 
 		// Always pause briefly, because in a busy cluster Set would wake this loop constantly.
@@ -214,7 +218,7 @@ func (pr *Prober) probeFamily(ctx context.Context, is6 bool) {
 }
 
 // publishResult updates the Result from the state of one IP family, and calls Config.Changed if it differs.
-func (pr *Prober) publishResult(f *familyState, is6 bool, fragmentFrom int) {
+func (pr *Prober) publishResult(f *familyState, is6 bool, mtu, fragmentFrom int) {
 	pr.mu.Lock()
 	defer pr.mu.Unlock()
 
@@ -223,12 +227,12 @@ func (pr *Prober) publishResult(f *familyState, is6 bool, fragmentFrom int) {
 	others := slices.DeleteFunc(slices.Clone(last.TunnelFailures), func(c model.TunnelFailure) bool { return c.IPv6 == is6 })
 	if is6 {
 		next.Probed6 = f.hasResult
-		next.TunnelMTU.MTU6 = f.mtu
+		next.TunnelMTU.MTU6 = mtu
 		next.TunnelMTU.FragmentFrom = fragmentFrom
 		next.TunnelFailures = slices.Concat(others, f.tunnelFailures())
 	} else {
 		next.Probed4 = f.hasResult
-		next.TunnelMTU.MTU4 = f.mtu
+		next.TunnelMTU.MTU4 = mtu
 		next.TunnelFailures = slices.Concat(f.tunnelFailures(), others)
 	}
 

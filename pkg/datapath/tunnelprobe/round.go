@@ -128,6 +128,7 @@ func (pr *Prober) runRound(ctx context.Context, w *probeInput, f *familyState) (
 		f.recordRound(w, partner, probes, pr.config.CalicoUsesIPIP)
 	}
 	pr.findRepairs(ctx, w, f, partner, address)
+	pr.probeJumboFrames(ctx, w, f, partner, probes)
 	return f.hasResult
 }
 
@@ -252,7 +253,7 @@ func (pr *Prober) attemptProbes(
 		p.attempts++
 		p.replyArrived = p.replyArrived || result.ReplyArrived
 		p.sendError = result.SendError
-		p.mtu = got.MTU
+		p.mtu = min(got.MTU, model.EthernetMTU)
 		if small {
 			p.smallStepsPassed = reached
 		} else {
@@ -313,24 +314,36 @@ type packetsFunc func(p *frontendProbe, partner netip.Addr) []packetSpec
 func (pr *Prober) exchangePackets(
 	ctx context.Context, f *familyState, partner string, address netip.Addr, probes []*frontendProbe, small bool, own packetsFunc,
 ) *probeReply {
-	req := &probeRequest{ProbeID: rand.Uint32(), TunnelEndpoint: f.endpoint, MTU: cmp.Or(f.mtu, model.EthernetMTU), SmallPackets: small}
+	req := newRequest(f, min(cmp.Or(f.mtu, model.EthernetMTU), model.EthernetMTU), probes)
+	req.SmallPackets = small
 	for i, p := range probes {
-		req.Packets = append(req.Packets, requestedPacket{p.Addr, p.Port, p.Proto, p.clientIP})
-		if p.localBackend.IsValid() {
-			req.Backend = p.localBackend
-		}
 		for _, spec := range own(p, address) {
 			// The error is ignored, because the partner then reports that the packet did not arrive.
 			_ = pr.config.Send(spec.marshal(req.ProbeID+uint32(i), 0))
 		}
 	}
+	return pr.ask(ctx, partner, req)
+}
 
+func newRequest(f *familyState, mtu int, probes []*frontendProbe) *probeRequest {
+	req := &probeRequest{ProbeID: rand.Uint32(), TunnelEndpoint: f.endpoint, MTU: mtu}
+	for _, p := range probes {
+		req.Packets = append(req.Packets, requestedPacket{p.Addr, p.Port, p.Proto, p.clientIP})
+		if p.localBackend.IsValid() {
+			req.Backend = p.localBackend
+		}
+	}
+	return req
+}
+
+// ask sends a request to a partner, and returns its reply or nil.
+func (pr *Prober) ask(ctx context.Context, partner string, req *probeRequest) *probeReply {
 	pr.sendMessage(partner, probeMessage{Request: req})
 	got := pr.awaitReply(ctx, partner, req)
 	if got == nil {
 		return nil
 	}
-	if len(got.Packets) > 0 && len(got.Packets) != len(probes) {
+	if len(got.Packets) > 0 && len(got.Packets) != len(req.Packets) {
 		return nil
 	}
 	return got
