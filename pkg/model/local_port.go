@@ -10,6 +10,8 @@ type LocalPort struct {
 	// LacksPod is true if no pod of this node takes new connections. Those from tunnels are then dropped, so that clients retry.
 	LacksPod bool
 	Tunneled TunneledConnections
+	// GetsConnectionsBack is true while each TCP connection of this node's pods that routers send to another node returns here.
+	GetsConnectionsBack bool
 }
 
 // TunneledConnections selects the connections of outside clients that a node sends to other nodes. It does not affect the
@@ -39,6 +41,13 @@ func (v *VIP) LocalPort(port Frontend) (LocalPort, bool) {
 func (v *VIP) IsLocalPort(port Frontend) bool {
 	_, found := v.LocalPort(port)
 	return found
+}
+
+// GetsConnectionsBack reports whether LocalPorts has TCP ports, and all of them have GetsConnectionsBack. v may be nil.
+func (v *VIP) GetsConnectionsBack() bool {
+	getsBack := func(p LocalPort) bool { return p.GetsConnectionsBack }
+	loses := func(p LocalPort) bool { return p.Proto == TCP && !p.GetsConnectionsBack }
+	return v != nil && slices.ContainsFunc(v.LocalPorts, getsBack) && !slices.ContainsFunc(v.LocalPorts, loses)
 }
 
 // ReceivesTunneled reports whether a virtual service of the VIP sends the packets from tunnels to pods of this node.
