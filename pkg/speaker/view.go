@@ -184,6 +184,7 @@ func (v *view) fillLocalNode(p *pass, node *nodeinfo.Node) {
 	own := v.peers.Self().Info()
 	node.TunnelEndpoints = p.status.PreviousProcess.Info().TunnelEndpoints
 	node.TunnelFailures = own.TunnelFailures
+	node.TunnelError = own.TunnelError
 	node.Spare = own.Spare
 }
 
