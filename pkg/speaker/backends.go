@@ -59,7 +59,7 @@ func newBackends(s *shared, v *view, path *datapath.Datapath) *backends {
 	b.health = b.newHealthMonitor()
 	b.healthServer = healthserver.New()
 	b.deadNodes = deadnodes.New(deadnodes.Config{
-		Node: c.Node, Pinger: c.Pinger, GatewayTo: c.GatewayTo, Probe: c.ProbeBackend,
+		Node: c.Node, Pinger: c.Pinger, GatewayTo: c.GatewayTo, Connections: c.Kernel.IPVS.Connections, Probe: c.ProbeBackend,
 		Observe: c.Metrics.recordNodePingResults, Recorder: c.Recorder,
 	})
 	b.drains = drain.NewTracker(drain.Config{
@@ -206,6 +206,7 @@ func (b *backends) update(p *pass) {
 	for _, c := range p.changed {
 		b.deadNodes.ReplaceBackends(c.before.planOrEmpty().Hosts, c.after.planOrEmpty().Hosts)
 	}
+	b.deadNodes.FollowTunnels(p.outcome.Table.VIPs)
 	b.deadNodes.UpdateTargets(b.view.nodes.all, b.view.nodes.changedInThisReconcile, p.nextHopNodes)
 	reportBackendsOnDeadNodes(b.deadNodes, p.changed, b.table.lastCommittedRows(), b.view.peers.ReportsDeadNodes())
 
