@@ -4,6 +4,7 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"time"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/model"
@@ -19,9 +20,13 @@ import (
 //   - A new route or a withdrawn one makes routers send some established connections to other nodes. For a while, a node
 //     therefore sends the connections that it does not know to another node with pods. That is the right node if there
 //     is only one. Otherwise it is a guess, and a wrong node resets the connection, as this node would have done.
+//     Idle clients are tickled only if it is no guess.
 //
 // The tunnels are always open, because a pod may stop listening sooner than a tunnel could be tested, and because the
 // segment size of a connection is set when it begins.
+
+// deadNodeGrace is how long the connections in a tunnel wait for a dead node, which may only have paused.
+const deadNodeGrace = 5 * time.Second
 
 // localTunnelPlan is the part of a frontend's plan for these tunnels.
 type localTunnelPlan struct {
@@ -33,6 +38,9 @@ type localTunnelPlan struct {
 	clientFacingInterfaces      []string
 	// endpointsWithTerminatingPods has the tunnel endpoints of the nodes on which a pod is terminating.
 	endpointsWithTerminatingPods []netip.Addr
+	// deadNodes has the tunnel endpoints of the nodes with pods that do not answer pings. They must stay targets of pings after
+	// their tunnels are gone, or they would seem alive again.
+	deadNodes []HostBackend
 }
 
 // tunnelsAll reports whether all new connections of outside clients go to other nodes. t may be nil.
@@ -40,6 +48,8 @@ func (t *localTunnelPlan) tunnelsAll() bool { return t != nil && t.port.Tunneled
 
 // podsOfNode summarizes the pods of a frontend on one node.
 type podsOfNode struct{ anyReady, anyServing, anyTerminating bool }
+
+func (p podsOfNode) anyReadyOrTerminating() bool { return p.anyReady || p.anyTerminating }
 
 func podsByNodeOf(endpoints []endpointInfo) map[string]podsOfNode {
 	podsByNode := map[string]podsOfNode{}
@@ -72,10 +82,18 @@ func (s *vipSnapshot) planLocalTunnels(key model.Frontend, frontend *v1alpha1.Fr
 	}
 
 	for name, pods := range podsByNode {
-		if node := s.nodeIndex.ByName[name]; node != nil && pods.anyTerminating {
+		node := s.nodeIndex.ByName[name]
+		if node == nil {
+			continue
+		}
+		if pods.anyTerminating {
 			t.endpointsWithTerminatingPods = append(t.endpointsWithTerminatingPods, node.TunnelEndpoint(key.Addr.Is4()))
 		}
+		if isDead := s.deadNode(name) != "" || node.PrimaryIPDown; isDead && pods.anyReadyOrTerminating() {
+			t.deadNodes = append(t.deadNodes, HostBackend{Host: name, Addr: netip.AddrPortFrom(node.Address(key.Addr.Is4()), key.Port), AtPrimaryIP: true})
+		}
 	}
+	t.port.GetsConnectionsBack = s.Rerouted[vip.Name] && key.Proto == model.TCP && s.isOnlyChoiceOfOtherNode(key, podsByNode)
 
 	t.outside.Backends = s.nodesAsBackends(key, podsByNode, false)
 	// If routers know only an aggregate, nodes without pods get connections all the time. They balance to the healthy pods.
@@ -99,6 +117,23 @@ func (s *vipSnapshot) planLocalTunnels(key model.Frontend, frontend *v1alpha1.Fr
 	return t
 }
 
+// isOnlyChoiceOfOtherNode reports whether this node and exactly one other have pods, and the other can pass connections here.
+func (s *vipSnapshot) isOnlyChoiceOfOtherNode(key model.Frontend, podsByNode map[string]podsOfNode) bool {
+	count := 0
+	for name, pods := range podsByNode {
+		if !pods.anyReadyOrTerminating() {
+			continue
+		}
+		node := s.nodeIndex.ByName[name]
+		hasSpeaker := node != nil && node.Interfaces != nil
+		if !hasSpeaker || !s.acceptsLocalTunnel(node, key) || s.deadNode(name) != "" {
+			return false
+		}
+		count++
+	}
+	return count == 2 && podsByNode[s.Node].anyReadyOrTerminating()
+}
+
 // nodesAsBackends returns the other nodes with pods, sorted by address. A node has weight 1 if it has a ready pod or,
 // with countsTerminating, a terminating one. It stays a backend until its last pod is gone, or drainUnreadyNodes removes it.
 func (s *vipSnapshot) nodesAsBackends(key model.Frontend, podsByNode map[string]podsOfNode, countsTerminating bool) (backends []model.Backend) {
@@ -111,6 +146,14 @@ func (s *vipSnapshot) nodesAsBackends(key model.Frontend, podsByNode map[string]
 
 		backend := model.Backend{Addr: netip.AddrPortFrom(node.TunnelEndpoint(key.Addr.Is4()), key.Port), Forwarding: model.Tunnel}
 		i, wasBackend := slices.BinarySearchFunc(previous.Backends, backend, model.Backend.Compare)
+		if s.deadNode(name) != "" {
+			// A node without a ready pod may soon lose its route, and could not reset the connections then.
+			if wasBackend && key.Proto == model.TCP && podsByNode[s.Node].anyReady {
+				backends = append(backends, backend)
+			}
+			continue
+		}
+
 		// A node serves on while its speaker restarts, but learns of no new pod.
 		knowsPods := node.Interfaces != nil || (wasBackend && previous.Backends[i].Weight > 0)
 		hasPod := pods.anyReady || (countsTerminating && pods.anyTerminating)
@@ -127,14 +170,15 @@ func (s *vipSnapshot) nodesAsBackends(key model.Frontend, podsByNode map[string]
 	return model.SortedUnique(backends, model.Backend.Compare)
 }
 
-// acceptsLocalTunnel reports whether another node serves a frontend, and tunneled packets reach it.
+// acceptsLocalTunnel reports whether a node serves a frontend, and tunneled packets reach it. It ignores the results of pings.
 func (s *vipSnapshot) acceptsLocalTunnel(node *nodeinfo.Node, key model.Frontend) bool {
 	vip := s.vipWithLocalTunnels
-	hasTunnel := node.TunnelEndpoint(key.Addr.Is4()).IsValid() && node.TunnelError == "" && node.TunnelFailures.Of(key) == ""
+	hasEndpoint := node.Name == s.Node || node.TunnelEndpoint(key.Addr.Is4()).IsValid()
+	hasTunnel := hasEndpoint && node.TunnelError == "" && node.TunnelFailures.Of(key) == ""
 	isExcluded := node.Inactive || candidate.LabelExclusionReason(vip, node).Found() || slices.Contains(node.FailedVIPs, vip.Name)
-	// Only nodes without pods ping the others, so the condition Ready counts, too.
-	isDead := s.deadNode(node.Name) != "" || (node.Interfaces == nil && !node.Ready)
-	canReply := !isDead && !node.GatewayUnreachableReason(s.gatewayAddress).Found()
+	// Nodes ping each other only while they use a tunnel, and may have missed a failure.
+	hasFailed := node.Interfaces == nil && !node.Ready
+	canReply := !hasFailed && !node.GatewayUnreachableReason(s.gatewayAddress).Found()
 	return hasTunnel && !isExcluded && canReply
 }
 
@@ -151,21 +195,28 @@ func (f *frontendPlan) addLocalTunnels(s *vipSnapshot, t *localTunnelPlan, front
 	f.drainUnreadyNodes(s, frontend)
 }
 
-// drainUnreadyNodes limits how long a node of weight 0 stays a backend if none of its pods is terminating. A pod may be
-// unready for ever, and such a backend makes a restart of kube-proxy break all connections (datapath.needsConnExpiry).
+// drainUnreadyNodes limits how long a node of weight 0 stays a backend if it is dead, or none of its pods is terminating. A pod
+// may be unready for ever, and such a backend makes a restart of kube-proxy break all connections (datapath.needsConnExpiry).
 func (f *frontendPlan) drainUnreadyNodes(s *vipSnapshot, frontend *v1alpha1.Frontend) {
 	t, drains := f.localTunnels, drainPlanner{frontendPlan: f, snapshot: s}
 	t.outside.Backends = slices.DeleteFunc(t.outside.Backends, func(b model.Backend) bool {
-		if b.Weight > 0 || slices.Contains(t.endpointsWithTerminatingPods, b.Addr.Addr()) {
+		drain := Drain{Frontend: t.outside.Frontend, Backend: b.Addr, Limit: drainLimitOf(frontend), TrafficEntersAtAnyNode: true}
+		switch {
+		case b.Weight > 0:
+			return false
+		case s.deadNode(b.Addr.Addr().String()) != "":
+			drain.Limit = deadNodeGrace
+		case slices.Contains(t.endpointsWithTerminatingPods, b.Addr.Addr()):
 			return false
 		}
-		return !drains.recordDrain(Drain{Frontend: t.outside.Frontend, Backend: b.Addr, Limit: drainLimitOf(frontend), TrafficEntersAtAnyNode: true})
+		return !drains.recordDrain(drain)
 	})
 }
 
 func (t *localTunnelPlan) addToVIPPlan(p *VIPPlan) {
 	p.State.LocalPorts = append(p.State.LocalPorts, t.port)
 	p.State.VirtualServices = append(p.State.VirtualServices, t.outside)
+	p.Hosts = append(p.Hosts, t.deadNodes...)
 	p.preservesClientIP = true
 	p.lacksWayToReadyPod = p.lacksWayToReadyPod || (!t.hasReadyPod && !t.tunnelsAll())
 	p.drainsLocalPod = p.drainsLocalPod || t.drainsLocalPod
