@@ -21,8 +21,8 @@ import (
 // speaker has learned that the VIP is moving to that node.
 const gratuitousARPMaxAge = time.Second
 
-// tickles tells the tickle.Tickler when a VIP leaves this node. It is nil if tickles are off, and the methods that other
-// types call then do nothing.
+// tickles tells the tickle.Tickler when a VIP or some of its connections leave this node. It is nil if tickles are off, and
+// the methods that other types call then do nothing.
 type tickles struct {
 	tickler                *tickle.Tickler
 	vipLocator             vipLocator
@@ -121,6 +121,12 @@ func (t *tickles) beforeDatapathApply(state model.NodeState, requeueAfter func(t
 	}
 
 	t.notifyOfOutgoingMoves(time.Now(), requeueAfter)
+	for was, r := range t.vipLocator.vipStates.oldAndNewRows() {
+		if r.bgpRoute.ReroutedUntil.After(was.bgpRoute.ReroutedUntil) {
+			t.tickler.Rerouted(r.planOrEmpty().State, state.TunnelPeers)
+		}
+	}
+
 	vips, again := t.tickler.KeepUntilListed(state.VIPs, state.Handovers)
 	requeueAfter(again)
 	state.VIPs = vips

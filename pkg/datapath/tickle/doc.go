@@ -12,7 +12,8 @@
 //
 // The old holder or announcer calls Diverted and Moved while it still has the VIP, Released when the VIP has left, Lost if
 // Moved could not reach the clients or a handover has failed, and Remind in a handover. The new holder calls Arrived and
-// Prompt. Every node calls KeepUntilListed before it changes the kernel. Config.LateReplies is 0.5 s in a speaker.
+// Prompt. Every node calls KeepUntilListed before it changes the kernel. With BGP and externalTrafficPolicy Local, the nodes
+// with pods call Rerouted when a node gets its first pod or loses its last. Config.LateReplies is 0.5 s in a speaker.
 //
 //	occasion         clients                             not before            waits for
 //	Diverted         remote, of Transparent              0.2 s                 -
@@ -26,6 +27,7 @@
 //	KeepUntilListed  of a removed backend, port or VIP   IPVS has removed it   a backend, except on an old holder
 //	Prompt           those that package handover names   at once               - (*)
 //	Remind           not passed on by the new holder     at once               -
+//	Rerouted         outside the cluster, of local pods  2 to 3 s              -
 //
 // (*) These tickles are repeated if the holder or the link has failed meanwhile. The clients of a removed backend are
 // treated as those of Lost if the port returns on another node, or if an old holder does not reach the new one.

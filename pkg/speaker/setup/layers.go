@@ -270,7 +270,7 @@ func (w withoutPolicyLoop) EnsurePolicyLoop(pods []netip.Addr) (model.PolicyLoop
 // AddTickleFlag adds --no-tickle.
 func (n *Node) AddTickleFlag(flags *pflag.FlagSet) {
 	flags.BoolVar(&n.NoTickle, "no-tickle", false,
-		"do not prompt idle TCP clients to reconnect (with a tickle ACK) when their VIP moves or their backend is removed. "+
+		"do not prompt idle TCP clients to reconnect (with a tickle ACK) when their VIP moves, its BGP routes change or their backend is removed. "+
 			"Clients that are waiting for data then hang instead of reconnecting")
 }
 
