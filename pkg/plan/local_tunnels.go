@@ -38,7 +38,7 @@ type localTunnelPlan struct {
 	clientFacingInterfaces      []string
 	// endpointsWithTerminatingPods has the tunnel endpoints of the nodes on which a pod is terminating.
 	endpointsWithTerminatingPods []netip.Addr
-	// deadNodes has the tunnel endpoints of the nodes with pods that do not answer pings. They must stay targets of pings after
+	// deadNodes has the nodes with pods that do not answer pings. They must stay targets of pings after
 	// their tunnels are gone, or they would seem alive again.
 	deadNodes []HostBackend
 }
@@ -170,7 +170,7 @@ func (s *vipSnapshot) nodesAsBackends(key model.Frontend, podsByNode map[string]
 	return model.SortedUnique(backends, model.Backend.Compare)
 }
 
-// acceptsLocalTunnel reports whether a node serves a frontend, and tunneled packets reach it. It ignores the results of pings.
+// acceptsLocalTunnel reports whether a node serves a frontend, and tunneled packets reach it. The caller checks deadNode.
 func (s *vipSnapshot) acceptsLocalTunnel(node *nodeinfo.Node, key model.Frontend) bool {
 	vip := s.vipWithLocalTunnels
 	hasEndpoint := node.Name == s.Node || node.TunnelEndpoint(key.Addr.Is4()).IsValid()
