@@ -24,34 +24,68 @@ type failover struct {
 	// overdueAt is when that node's backends count as lost. isAway is true until its speaker is heard again.
 	overdueAt time.Time
 	isAway    bool
-	// waits is false if the VIP exceeds maxBackendsToAwait.
+	// endsAt is when the failover stops affecting the plan.
+	endsAt time.Time
+	// waits is false if the VIP exceeds maxBackendsToAwait, or if this speaker has inherited the failover.
 	waits bool
+}
+
+func newFailover(a handover.Absence, now time.Time) failover {
+	return failover{Absence: a, overdueAt: cmp.Or(a.ReturnBy, now.Add(recoversWithin)), isAway: a.IsSilent(), endsAt: now.Add(plan.ArrivalPeriod)}
+}
+
+// backendBudget counts backends up to maxBackendsToAwait.
+type backendBudget struct{ used int }
+
+// admit adds the backends of a VIP if they fit.
+func (b *backendBudget) admit(r *vipStateRow) bool {
+	used := b.used + r.planOrEmpty().Backends.All
+	if used > maxBackendsToAwait {
+		return false
+	}
+	b.used = used
+	return true
 }
 
 // followArrivals tells the planner which VIPs have recently arrived, and from which failed holders. It fills the column `failover`.
 func (m *moves) followArrivals(p *pass) {
 	m.arrivedVIPs, m.failedHolders = map[string]bool{}, map[string]plan.FailedHolder{}
-	awaitedBackends := 0
+	var awaited backendBudget
 	for was, r := range m.table.oldAndNewRows() {
-		isArriving := r.move.isArriving(p.now)
-		if isArriving {
+		if r.move.isArriving(p.now) {
 			m.arrivedVIPs[r.vip.Name] = true
 		}
 
 		switch {
-		case !isArriving || !r.heldByThisNode:
+		case !r.heldByThisNode:
 			r.failover = failover{}
+		case was == noRow:
+			r.failover = m.inheritedFailover(r, p.now)
 		case vipStateChange{was, r}.takesOver() && m.awaitsBackendsOfOldHolder(r):
-			a, backends := r.move.absence, awaitedBackends+r.planOrEmpty().Backends.All
-			r.failover = failover{Absence: a, overdueAt: cmp.Or(a.ReturnBy, p.now.Add(recoversWithin)), isAway: a.IsSilent()}
-			if backends <= maxBackendsToAwait {
-				r.failover.waits, awaitedBackends = true, backends
-			}
+			r.failover = newFailover(r.move.absence, p.now)
+			r.failover.waits = awaited.admit(r)
+		case !p.now.Before(r.failover.endsAt):
+			r.failover = failover{}
 		}
 		if r.failover.Node != "" {
 			m.followFailedHolder(p, r, was.failover.Node == "")
 		}
 	}
+}
+
+// inheritedFailover returns the failover that the node's previous speaker may have left unfinished. IPVS may still have
+// connections that wait for the old holder's backends, and only the removal of these backends resets them.
+func (m *moves) inheritedFailover(r *vipStateRow, now time.Time) failover {
+	if m.config.LastMoves == nil || !schedulesMovedConnections(r.vip) {
+		return failover{}
+	}
+
+	for _, node := range m.config.Elector.Predecessors(r.vip.Name) {
+		if old := m.view.peers.Find(node); node != m.config.Node && (old.LostVIPs || old.Dead()) {
+			return newFailover(handover.Absence{Node: node, Since: now, ReturnBy: now.Add(recoversWithin)}, now)
+		}
+	}
+	return failover{}
 }
 
 // awaitsBackendsOfOldHolder reports whether the connections of a VIP that has just arrived may wait for the old holder's backends.
@@ -77,7 +111,7 @@ func (m *moves) followFailedHolder(p *pass, r *vipStateRow, isNew bool) {
 		p.requeueAfter(time.Millisecond)
 	}
 	p.requeueAfter(f.overdueAt.Sub(p.now))
-	p.requeueAfter(plan.ArrivalPeriod - p.now.Sub(r.move.arrivedAt))
+	p.requeueAfter(f.endsAt.Sub(p.now))
 }
 
 func schedulesMovedConnections(vip *v1alpha1.VIP) bool {
