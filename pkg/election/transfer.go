@@ -151,6 +151,7 @@ func (s *State) pruneFinishedTransfers(now Instant) {
 // that neighbour's packets until the next announcement.
 func (s *State) HeardAnnouncement(now Instant, vip, mac string) {
 	successor := s.view.Leases[vip].Holder
+	s.suspectTakeoverBy(now, s.nodeByMAC[mac], vip)
 	s.recordOtherNodeAnnouncingVIP(now, vip, s.nodeByMAC[mac])
 	if state := s.view.States[vip]; state.Phase == Leaving && !state.HeardNewHolder {
 		state.HeardNewHolder = true
