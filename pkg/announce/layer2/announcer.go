@@ -34,12 +34,21 @@ const (
 	refreshInterval = 30 * time.Second
 )
 
+// maxRefreshDelay is how late a refresh may be. A later one shows that this machine may have paused, so it waits until the
+// speaker has had time to learn of a failover.
+const maxRefreshDelay = 100 * time.Millisecond
+
+// withheldRetryInterval is how often Config.Withholds is asked again.
+const withheldRetryInterval = 200 * time.Millisecond
+
 // Config holds the callbacks of an Announcer.
 type Config struct {
 	// Allowed reports whether this node may announce the address now. The Announcer calls it
 	// immediately before every packet. If the answer is no, the Announcer sends nothing and
 	// retries later. Allowed must not block or call the Announcer. Any goroutine may call it.
 	Allowed func(netip.Addr) bool
+	// Withholds reports whether all announcements of an address must wait. Probes are still answered. It must not block. Optional.
+	Withholds func(netip.Addr) bool
 	// PostponesRefresh reports whether the periodic announcements must wait. Bursts and defences do not. It must not block. Optional.
 	PostponesRefresh func() bool
 	// OnError is called when announcing a binding starts to fail, and with a nil error when
@@ -74,6 +83,7 @@ type Config struct {
 // socket has a goroutine of its own.
 type Announcer struct {
 	mayAnnounce      func(netip.Addr) bool
+	withholds        func(netip.Addr) bool
 	postponesRefresh func() bool
 	onError          func(model.Binding, error)
 	onClaim          func(model.AddressClaim)
@@ -100,7 +110,7 @@ func New(cfg Config) *Announcer {
 	a := &Announcer{
 		mayAnnounce: cfg.Allowed, onError: cfg.OnError, onClaim: cfg.Seen, transport: cfg.transport,
 		holderMAC: cfg.Holder, ignoresMAC: cfg.Ignores, isForeignMAC: cfg.IsForeign, answersProbes: cfg.AnswersProbes,
-		useFastSearch: cfg.FastSearch, successors: cfg.Successors, postponesRefresh: cfg.PostponesRefresh,
+		useFastSearch: cfg.FastSearch, successors: cfg.Successors, postponesRefresh: cfg.PostponesRefresh, withholds: cfg.Withholds,
 		claimReportedAt: map[claimKey]time.Time{},
 		wake:            make(chan struct{}, 1), bindingsAdded: make(chan struct{}, 1), schedule: newAnnounceSchedule(),
 		failingBindings: map[model.Binding]bool{},
@@ -287,7 +297,8 @@ func (a *Announcer) sendNextPacket(checked map[string]error, until time.Time) (n
 		return a.nextDueTime(), false
 	}
 
-	if a.postponesRefresh != nil && a.postponesRefresh() && a.schedule.postponeRefresh(b, now) {
+	if wait := a.timeToWait(b, now); wait > 0 {
+		a.schedule.postpone(b, now.Add(wait))
 		return time.Time{}, true
 	}
 
@@ -308,6 +319,19 @@ func (a *Announcer) sendNextPacket(checked map[string]error, until time.Time) (n
 	}
 	a.reportError(b, err)
 	return time.Time{}, true
+}
+
+// timeToWait returns how long the due announcement of a binding must wait, because another node may have taken the VIP.
+func (a *Announcer) timeToWait(b model.Binding, now time.Time) time.Duration {
+	hasPaused := now.Sub(a.schedule.nextDueTime()) > maxRefreshDelay
+	postponesRefresh := hasPaused || (a.postponesRefresh != nil && a.postponesRefresh())
+	switch {
+	case postponesRefresh && a.schedule.isRefresh(b):
+		return BurstInterval
+	case a.withholds != nil && a.withholds(b.Addr):
+		return withheldRetryInterval
+	}
+	return 0
 }
 
 // ensureSocket makes sure that an interface has working sockets. The map checked caches the result, so that each

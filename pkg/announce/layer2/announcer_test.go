@@ -328,3 +328,34 @@ func TestANewVIPDoesNotWaitForThePauseAfterABatch(t *testing.T) {
 		}
 	})
 }
+
+func TestAWithheldBurstIsSentLater(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, until := binding("eth0", "192.0.2.1"), time.Now().Add(time.Second)
+		a, w, stop := startAnnouncer(Config{Withholds: func(netip.Addr) bool { return time.Now().Before(until) }})
+		defer stop()
+		a.Set([]model.Binding{b})
+		advance(10 * time.Second)
+		if got := w.announcementTimes(b); len(got) != burstCount || got[0] != time.Second {
+			t.Errorf("announced at %v, want a burst from 1s", got)
+		}
+	})
+}
+
+func TestARefreshThatAPauseHasDelayedWaits(t *testing.T) {
+	b, now := binding("eth0", "192.0.2.1"), time.Now()
+	a := New(Config{transport: &fakeTransport{}})
+	a.Set([]model.Binding{b})
+	if wait := a.timeToWait(b, now); wait != 0 {
+		t.Errorf("the first announcement waits for %v", wait)
+	}
+
+	for range burstCount {
+		a.schedule.markSent(b, now)
+	}
+	for delay, want := range map[time.Duration]time.Duration{10 * time.Millisecond: 0, 500 * time.Millisecond: BurstInterval} {
+		if wait := a.timeToWait(b, a.schedule.nextDueTime().Add(delay)); wait != want {
+			t.Errorf("a refresh that is %v late waits for %v, want %v", delay, wait, want)
+		}
+	}
+}

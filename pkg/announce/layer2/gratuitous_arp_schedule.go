@@ -145,15 +145,17 @@ func (s *announceSchedule) markSent(b model.Binding, now time.Time) (probe bool)
 // batches, which is cheaper because each batch has to read the state of the interfaces.
 func truncateToSecond(t time.Time) time.Time { return t.Add(-time.Duration(t.Nanosecond())) }
 
-// postponeRefresh delays the next announcement of a binding if it is only a refresh, and reports whether it is one.
-func (s *announceSchedule) postponeRefresh(b model.Binding, now time.Time) bool {
+// isRefresh reports whether the next announcement of a binding is only a refresh.
+func (s *announceSchedule) isRefresh(b model.Binding) bool {
 	e := s.entries[b]
-	if e.sentInBurst < burstCount || e.nextIsDefense {
-		return false
-	}
-	e.nextAt = now.Add(BurstInterval)
+	return e.sentInBurst >= burstCount && !e.nextIsDefense
+}
+
+// postpone delays the next announcement of a binding.
+func (s *announceSchedule) postpone(b model.Binding, until time.Time) {
+	e := s.entries[b]
+	e.nextAt = until
 	heap.Fix(&s.queue, e.heapIndex)
-	return true
 }
 
 // retryLater reschedules a binding that could not be announced. A new burst begins once an
