@@ -68,6 +68,7 @@ func AnnouncerConfig(logger klog.Logger, agent **speaker.Speaker, isolated bool)
 		IsForeign:     func(mac string) bool { return (*agent).IsForeignHost(mac) },
 		AnswersProbes: func(vip netip.Addr) bool { return isolated || (*agent).IsUnbound(vip) },
 
+		Withholds:        func(addr netip.Addr) bool { return (*agent).WithholdsAnnouncement(addr) },
 		PostponesRefresh: func() bool { return (*agent).MayBeCutOff() },
 		OnError: func(binding model.Binding, err error) {
 			if err != nil {
