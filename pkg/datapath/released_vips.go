@@ -18,7 +18,7 @@ import (
 //     would break anyway, because the new holder has another address. Backends that see the VIP as the source stay, and
 //     their connections continue. The old holder waits for another node to serve the VIP because the VIP may return.
 //   - Until the old holder has removed these backends, which it cannot do while no speaker runs there, the new holder
-//     avoids the source ports of its earlier connections to the old holder (the nftables set sentfrom in
+//     avoids the source ports of its earlier connections to the old holder (the nftables sets sentfrom and heldports in
 //     nftables/rules/base.nft). It does not change other source ports, because random ports would collide with
 //     connections in TIME-WAIT at the backend.
 //   - The new holder deletes the conntrack entries of its own connections to the old holder, because NAT rules apply

@@ -11,8 +11,8 @@ import (
 // passes their packets to it, and the replies return the same way. Package datapath/handover has the life cycle, and
 // pkg/datapath/nftables/rules/handover.nft has the packet path, with the same numbers as this file.
 
-// HandoverPeriod is how long an old holder finishes its connections. A longer period would outlast the source ports
-// that the new holder avoids (set sentfrom in base.nft).
+// HandoverPeriod is how long an old holder finishes its connections after a planned move. After a failover it begins only when
+// that node is cordoned or in maintenance. Until then, all deadlines in this file are zero.
 const HandoverPeriod = 5 * time.Minute
 
 // Handovers is the kernel state of a node for the connections that outlive a move. All lists are sorted.
@@ -163,7 +163,7 @@ type HandoverReport struct {
 // KeptVIP says until when an old holder finishes the connections of a VIP, by its own clock.
 type KeptVIP struct {
 	VIP   netip.Addr `json:"vip"`
-	Until time.Time  `json:"until"`
+	Until time.Time  `json:"until,omitzero"`
 }
 
 // KeepsUntil returns until when the node finishes the connections of a VIP.
@@ -173,4 +173,27 @@ func (r HandoverReport) KeepsUntil(vip netip.Addr) (until time.Time, found bool)
 		return time.Time{}, false
 	}
 	return r.Keeping[i].Until, true
+}
+
+// MayOmit reports whether the sorted list Keeping was truncated before a VIP. Both lists have the same limit, so the shorter
+// one is complete.
+func (r HandoverReport) MayOmit(vip netip.Addr) bool {
+	listed := len(r.Keeping)
+	return r.Truncated && listed >= len(r.Passing) && (listed == 0 || r.Keeping[listed-1].VIP.Less(vip))
+}
+
+// HasDeadline reports whether the node has a deadline for the connections of a VIP. An omitted VIP has one if all listed VIPs do.
+func (r HandoverReport) HasDeadline(vip netip.Addr) bool {
+	if until, found := r.KeepsUntil(vip); found {
+		return !until.IsZero()
+	}
+	return r.MayOmit(vip) && !slices.ContainsFunc(r.Keeping, func(k KeptVIP) bool { return k.Until.IsZero() })
+}
+
+// ShiftDeadline adds a duration to a deadline, unless that is zero.
+func ShiftDeadline(deadline time.Time, by time.Duration) time.Time {
+	if deadline.IsZero() {
+		return deadline
+	}
+	return deadline.Add(by)
 }

@@ -137,3 +137,14 @@ func Memoize[K comparable, V any](ask func(K) V) func(K) V {
 		return answers[key]
 	}
 }
+
+// CompareBool orders false before true.
+func CompareBool(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case a:
+		return 1
+	}
+	return -1
+}

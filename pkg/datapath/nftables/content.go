@@ -154,8 +154,8 @@ func (c tableContent) diffFrom(have tableContent) (d tableDiff) {
 			}
 		}
 	}
-	if slices.Contains(d.removedRuleFiles, handoverPart) { // these elements would stay for minutes
-		d.setsToFlush = append(d.setsToFlush, passed4, passed6)
+	if slices.Contains(d.removedRuleFiles, handoverPart) { // these elements would stay
+		d.setsToFlush = append(d.setsToFlush, passed4, passed6, heldPorts)
 	}
 	return d
 }

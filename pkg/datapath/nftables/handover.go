@@ -28,7 +28,7 @@ const (
 	unconfirmed4, unconfirmed6   = "unconfirmed4", "unconfirmed6"
 	replyVia4, replyVia6         = "replyvia4", "replyvia6"
 	successors4, successors6     = "successors4", "successors6"
-	probesAnswered               = "probes-answered"
+	probesAnswered, heldPorts    = "probes-answered", "heldports"
 )
 
 // The bits of the conntrack mark that a passed connection has on the new and on the old holder.
@@ -48,7 +48,7 @@ func appendHandovers(elements []setElement, s model.Shared) []setElement {
 	}
 
 	for _, k := range s.Handovers.Keeping {
-		if expires := k.Until.Add(handoverMargin); !k.Ending {
+		if expires := model.ShiftDeadline(k.Until, handoverMargin); !k.Ending {
 			elements = append(elements,
 				setElement{setName: byFamily(k.VIP, kept4, kept6), addr: k.VIP, expires: expires},
 				setElement{setName: byFamily(k.VIP, replyVia4, replyVia6), addr: k.VIP, value: markValue(model.SuccessorMark(k.Slot)), expires: expires})
@@ -66,8 +66,8 @@ func appendHandovers(elements []setElement, s model.Shared) []setElement {
 }
 
 func appendPassing(elements []setElement, p model.Passing, hasRanges bool) []setElement {
-	if !p.Ending {
-		elements = append(elements, setElement{setName: byFamily(p.VIP, passing4, passing6), addr: p.VIP, backend: p.To, expires: p.Until.Add(handoverMargin)})
+	if expires := model.ShiftDeadline(p.Until, handoverMargin); !p.Ending {
+		elements = append(elements, setElement{setName: byFamily(p.VIP, passing4, passing6), addr: p.VIP, backend: p.To, expires: expires})
 	}
 	if p.IsLast {
 		elements = append(elements, setElement{setName: byFamily(p.VIP, formers4, formers6), addr: p.VIP, value: p.To.String()})
@@ -89,17 +89,21 @@ func appendPassing(elements []setElement, p model.Passing, hasRanges bool) []set
 	return elements
 }
 
-// Handovers returns the handovers that are running: the VIP, the other node, the deadline and the slot of each. Any
-// goroutine may call it.
+// Handovers returns the handovers that are running: the VIP, the other node, the deadline, and IsLast or the slot of each.
+// Any goroutine may call it.
 func (t *Table) Handovers() (found model.Handovers, err error) {
-	elements, err := t.dump(passing4, passing6, kept4, kept6, replyVia4, replyVia6, successors4, successors6)
+	elements, err := t.dump(passing4, passing6, formers4, formers6, kept4, kept6, replyVia4, replyVia6, successors4, successors6)
 	marks, successors := map[netip.Addr]model.Mark{}, map[setElement]netip.Addr{}
+	formers := map[netip.Addr]netip.Addr{}
 	for _, e := range elements {
+		until := model.ShiftDeadline(e.expires, -handoverMargin)
 		switch e.setName {
 		case passing4, passing6:
-			found.Passing = append(found.Passing, model.Passing{VIP: e.addr, To: e.backend, Until: e.expires.Add(-handoverMargin)})
+			found.Passing = append(found.Passing, model.Passing{VIP: e.addr, To: e.backend, Until: until})
+		case formers4, formers6:
+			formers[e.addr], _ = netip.ParseAddr(e.value)
 		case kept4, kept6:
-			found.Keeping = append(found.Keeping, model.Keeping{VIP: e.addr, Until: e.expires.Add(-handoverMargin)})
+			found.Keeping = append(found.Keeping, model.Keeping{VIP: e.addr, Until: until})
 		case replyVia4, replyVia6:
 			mark, _ := strconv.ParseUint(e.value, 10, 32) // decodeValue has formatted the number
 			marks[e.addr] = model.Mark(mark)
@@ -108,6 +112,9 @@ func (t *Table) Handovers() (found model.Handovers, err error) {
 		}
 	}
 
+	for i, p := range found.Passing {
+		found.Passing[i].IsLast = formers[p.VIP] == p.To
+	}
 	for i, k := range found.Keeping {
 		found.Keeping[i].Via = successors[setElement{setName: byFamily(k.VIP, successors4, successors6), addr: markKey(marks[k.VIP])}]
 		found.Keeping[i].Slot = marks[k.VIP].SuccessorSlot()

@@ -2,6 +2,7 @@ package nftables
 
 import (
 	"net/netip"
+	"slices"
 	"testing"
 	"time"
 
@@ -31,17 +32,25 @@ func withHandovers(s model.NodeState) model.NodeState {
 func TestKernelANewSpeakerReadsTheHandovers(t *testing.T) {
 	table, _ := realTable(t)
 	state := stateWithAllRules()
-	if !mustSync(t, table, state) || mustSync(t, table, state) {
-		t.Fatal("only the first Sync must write")
+	// The handovers have no deadline at first.
+	endless := state
+	endless.Handovers.Passing, endless.Handovers.Keeping = slices.Clone(state.Handovers.Passing), slices.Clone(state.Handovers.Keeping)
+	for i := range endless.Handovers.Passing {
+		endless.Handovers.Passing[i].Until, endless.Handovers.Keeping[i].Until = time.Time{}, time.Time{}
 	}
-	got, err := table.Handovers()
 	options := []cmp.Option{
 		cmpopts.EquateComparable(netip.Addr{}), cmpopts.EquateApproxTime(time.Minute),
-		cmpopts.IgnoreFields(model.Passing{}, "IsLast", "Ports", "Refused"), cmpopts.IgnoreFields(model.Handovers{}, "Predecessors"),
+		cmpopts.IgnoreFields(model.Passing{}, "Ports", "Refused"), cmpopts.IgnoreFields(model.Handovers{}, "Predecessors"),
 		cmpopts.IgnoreFields(model.Keeping{}, "Unconfirmed"),
 	}
-	if diff := cmp.Diff(state.Handovers, got, options...); diff != "" || err != nil {
-		t.Errorf("error %v, handovers (-want +got):\n%s", err, diff)
+	for _, want := range []model.NodeState{endless, state} {
+		if !mustSync(t, table, want) || mustSync(t, table, want) {
+			t.Fatal("only the first Sync must write")
+		}
+		got, err := table.Handovers()
+		if diff := cmp.Diff(want.Handovers, got, options...); diff != "" || err != nil {
+			t.Errorf("error %v, handovers (-want +got):\n%s", err, diff)
+		}
 	}
 	state.Handovers = model.Handovers{}
 	mustSync(t, table, state)
@@ -60,7 +69,7 @@ func TestAPassedConnectionOutlivesTheFlushOfANewHolder(t *testing.T) {
 
 func TestTheEndOfAllHandoversForgetsThePassedConnections(t *testing.T) {
 	d := tableContent{}.diffFrom(tableContent{ruleFiles: []string{handoverPart}})
-	if diff := cmp.Diff([]string{passed4, passed6}, d.setsToFlush); diff != "" {
+	if diff := cmp.Diff([]string{passed4, passed6, heldPorts}, d.setsToFlush); diff != "" {
 		t.Errorf("flushed sets (-want +got):\n%s", diff)
 	}
 }
