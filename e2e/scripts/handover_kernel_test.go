@@ -1,6 +1,7 @@
 package scripts
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -22,17 +23,31 @@ const (
 // timedSet is a set of nftables with the time at which the kernel removes each element.
 type timedSet[K comparable] map[K]time.Time
 
+// noTimeout is the time of an element that has no timeout.
+var noTimeout = time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)
+
+func elementExpiry(deadline time.Time) time.Time {
+	return cmp.Or(model.ShiftDeadline(deadline, elementMargin), noTimeout)
+}
+
+func (s timedSet[K]) deadline(key K) time.Time {
+	if s[key].Equal(noTimeout) {
+		return time.Time{}
+	}
+	return s[key].Add(-elementMargin)
+}
+
 func (s timedSet[K]) has(key K) bool { return time.Now().Before(s[key]) }
 
 func (s timedSet[K]) list() []K {
 	return slices.DeleteFunc(slices.Collect(maps.Keys(s)), func(key K) bool { return !s.has(key) })
 }
 
-// replace makes the set have the wanted elements. An element that stays keeps its timeout.
+// replace makes the set have the wanted elements. An element that stays keeps its timeout, unless it gains or loses one.
 func (s timedSet[K]) replace(wanted timedSet[K]) {
 	maps.DeleteFunc(s, func(key K, _ time.Time) bool { return wanted[key].IsZero() })
 	for key, until := range wanted {
-		if s[key].IsZero() {
+		if s[key].IsZero() || s[key].Equal(noTimeout) != until.Equal(noTimeout) {
 			s[key] = until
 		}
 	}
@@ -61,12 +76,12 @@ func (s *handoverSets) follow(written model.Handovers, wasDeleted bool) {
 	passing, kept := timedSet[passingKey]{}, timedSet[netip.Addr]{}
 	for _, p := range written.Passing {
 		if !p.Ending {
-			passing[passingKey{p.VIP, p.To}] = p.Until.Add(elementMargin)
+			passing[passingKey{p.VIP, p.To}] = elementExpiry(p.Until)
 		}
 	}
 	for _, k := range written.Keeping {
 		if !k.Ending {
-			kept[k.VIP] = k.Until.Add(elementMargin)
+			kept[k.VIP] = elementExpiry(k.Until)
 		}
 	}
 	s.passing.replace(passing)
@@ -93,12 +108,12 @@ func (h handoverKernel) Handovers() (found model.Handovers, err error) {
 		written, sets := h.kernel.table.State().Handovers, h.kernel.handovers
 		for _, p := range written.Passing {
 			if key := (passingKey{p.VIP, p.To}); sets.passing.has(key) {
-				found.Passing = append(found.Passing, model.Passing{VIP: p.VIP, To: p.To, Until: sets.passing[key].Add(-elementMargin)})
+				found.Passing = append(found.Passing, model.Passing{VIP: p.VIP, To: p.To, Until: sets.passing.deadline(key), IsLast: p.IsLast})
 			}
 		}
 		for _, k := range written.Keeping {
 			if sets.kept.has(k.VIP) {
-				found.Keeping = append(found.Keeping, model.Keeping{VIP: k.VIP, Via: k.Via, Slot: k.Slot, Until: sets.kept[k.VIP].Add(-elementMargin)})
+				found.Keeping = append(found.Keeping, model.Keeping{VIP: k.VIP, Via: k.Via, Slot: k.Slot, Until: sets.kept.deadline(k.VIP)})
 			}
 		}
 	})

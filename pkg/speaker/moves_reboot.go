@@ -21,6 +21,7 @@ func (m *moves) countRebootBlockers(p *pass) {
 
 	nodes := m.view.nodes.all
 	var blockers leasefmt.RebootBlockers
+	keepsConnections := false
 	for _, r := range m.table.oldAndNewRows() {
 		p.requeueAfter(r.move.lateRepliesUntil.Sub(p.now))
 		switch {
@@ -33,16 +34,24 @@ func (m *moves) countRebootBlockers(p *pass) {
 			blockers.ExtendUntil(r.move.lateRepliesUntil)
 		case p.result.State.Handovers.Keeps(r.addr):
 			blockers.Finishing++
+			keepsConnections = true
 		}
 	}
-	if blockers.Finishing > 0 {
-		blockers.ExtendUntil(m.handovers.LastDeadline())
+	if last := m.handovers.LastDeadline(); keepsConnections && last.IsZero() {
+		blockers.Until = last
+	} else if blockers.Finishing > 0 {
+		blockers.ExtendUntil(last)
 	}
 
-	i, found := nodeinfo.Find(nodes, m.config.Node)
-	m.reboot.isCordoned = found && nodes[i].CordonOrMaintenanceReason().Found()
+	m.reboot.isCordoned = m.isCordoned()
 	m.reboot.blockers = &blockers
 	m.config.Metrics.rebootBlockers.WithLabelValues().Set(float64(blockers.Count()))
+}
+
+// isCordoned reports whether this node is cordoned or in maintenance.
+func (m *moves) isCordoned() bool {
+	i, found := nodeinfo.Find(m.view.nodes.all, m.config.Node)
+	return found && m.view.nodes.all[i].CordonOrMaintenanceReason().Found()
 }
 
 // published returns the blockers for the heartbeat. A node in service publishes them only while it reports handovers,

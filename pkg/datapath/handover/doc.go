@@ -5,12 +5,13 @@
 //
 //   - passing.go: the new holder, from the move until it resets the remaining connections.
 //   - probes.go: the new holder proves the path for each client, and resets a client for which it does not work.
+//   - loss.go: the new holder ends the handovers whose path loses too many packets.
 //   - keeping.go: the old holder, from the move until it forgets the remaining connections.
 //   - backends.go: the old holder checks that it reaches the backends, and resets the connections of the others.
 //   - failover.go: what differs if the old holder has failed, and may return.
 //
-// Neither node trusts the other to end a handover. Each has its own deadline, ends early if the other's heartbeat does not
-// report the VIP, and tickles the clients that it knows. A restarted speaker reads the handovers from the kernel.
+// Neither node trusts the other to end a handover. Each keeps the deadline by its own clock, ends early if the other's heartbeat
+// does not report the VIP, and tickles the clients that it knows. A restarted speaker reads the handovers from the kernel.
 //
 // The package does no work while no handover runs.
 //
@@ -33,8 +34,9 @@
 //     confirmed old holder tickles the connections of which it has got no packet through the new holder (remindAfter).
 //  6. A second after its last connection has closed, the old holder's heartbeat drops the VIP (Report). Its kernel forgets the
 //     VIP 5 s later (isFinished), and the new holder ends the handover 10 s later.
-//  7. If connections are still open five minutes after the move, the new holder lists them (checkPassing), lets the kernel
-//     reset their packets, and tickles their clients (Applied). The reset that answers such a client is the last packet.
+//  7. Open connections have no deadline until the old holder is cordoned or in maintenance (startPeriod). Five minutes after
+//     that, as after a planned move, the new holder lists them (checkPassing), lets the kernel reset their packets, and
+//     tickles their clients (Applied). The reset that answers such a client is the last packet.
 //
 // If the old holder has not returned at 2.2 s, the new holder resets the connections that it has passed on, and tickles
 // their clients (checkReturns). It cannot know a client that has sent nothing. That client gets its reset when it sends, or
@@ -53,10 +55,11 @@
 //	waiting     resetting    the deadline of the Absence has passed
 //	serving     bypassed     the VIP is moving back to the old holder, or has returned to it
 //	bypassed    serving      that is no longer so
-//	any above   listing      five minutes have passed, or after a transfer the old holder has lost its carrier or stopped
-//	                         before it reported any connections
-//	serving     listing      the path works for no client, there are too many clients, the kernel has been unreadable for 2 s,
-//	                         the old holder's heartbeat has lacked the VIP for 10 s, or its speaker has been away for 48 s
+//	any above   listing      the deadline has passed, a check every five minutes finds no connection in a handover without one,
+//	                         or after a transfer the old holder has lost its carrier or stopped before it reported any
+//	serving     listing      the path works for no client or keeps losing packets, there are too many clients, the kernel has
+//	                         been unreadable for 2 s, the old holder's heartbeat has lacked the VIP for 10 s, or its speaker
+//	                         has been away for 48 s
 //	listing     resetting    the clients are listed, within a tick
 //	resetting   (removed)    after 8 s, or at once if there were no clients
 //	any         (removed)    this node no longer has the VIP, and no third node passes it the connections
@@ -66,9 +69,9 @@
 //	from          to           cause
 //	unconfirmed   confirmed    the new holder's heartbeat lists the VIP
 //	any above     (removed)    no connection has been open for 5 s
-//	any above     ending       5 min 10 s have passed, the new holder has failed, no node has held the VIP for 2 s, the VIP has
-//	                           moved on after a port changed its forwarding mode, or the new holder's heartbeat has lacked the
-//	                           VIP for 10 s (48 s while its speaker is away)
+//	any above     ending       the deadline passed 10 s ago, the new holder has failed (for 3 s if there is no deadline), no node
+//	                           has held the VIP for 2 s, the VIP has moved on after a port changed its forwarding mode, or the
+//	                           new holder's heartbeat has lacked the VIP for 10 s (48 s while its speaker is away)
 //	ending        (removed)    after 2 s, in which the clients are listed for their tickles
 //	any           (removed)    the VIP has returned, or is deleted
 package handover

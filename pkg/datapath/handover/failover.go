@@ -20,6 +20,9 @@ import (
 //
 // The old holder cannot know whether it has returned in time. So its heartbeat reports the handover only after the new holder's
 // heartbeat does. Until then the old holder sends tickles directly to the clients, because the new holder might drop them.
+//
+// Nobody has asked for such a move, so the handover has no deadline. The old holder sets one when it is cordoned or in maintenance,
+// and the new holder follows its heartbeat.
 
 const (
 	// returnTimeouts is how many failover timeouts the new holder waits for the old one after the first, and maxReturnWait limits that
@@ -110,6 +113,46 @@ func (t *Tracker) findReturns() (overdue []*passing, anyReturned bool) {
 		}
 	}
 	return overdue, anyReturned
+}
+
+// endUnused ends the handovers without a deadline that pass no connection. The old holder cannot tell: it counts the connections
+// that this node has reset until their idle timeout, which is a day.
+func (t *Tracker) endUnused(ctx context.Context) {
+	due := t.dueForUsageCheck(time.Now())
+	if len(due) == 0 {
+		return
+	}
+	connections, err := t.config.Kernel.Passed()
+	if err != nil {
+		klog.FromContext(ctx).Error(err, "Cannot check whether the previous holders of VIPs still have connections, will retry")
+		return
+	}
+	isUsed := model.SetOf(model.Map(connections, func(c model.Connection) netip.Addr { return c.To.Addr() }))
+
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, p := range due {
+		if !isUsed[p.VIP] {
+			p.enter(listing, NotKept, time.Now())
+		}
+	}
+}
+
+// dueForUsageCheck returns handovers only once in each period, because conntrack may be large.
+func (t *Tracker) dueForUsageCheck(now time.Time) (due []*passing) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if now.Sub(t.usageCheckedAt) < model.HandoverPeriod {
+		return nil
+	}
+	for _, all := range t.passing {
+		for _, p := range all {
+			if p.Until.IsZero() && now.Sub(p.startedAt) >= model.HandoverPeriod {
+				due, t.usageCheckedAt = append(due, p), now
+			}
+		}
+	}
+	return due
 }
 
 // untilNextTick returns tickEvery, or the time until an earlier deadline of an old holder.

@@ -29,6 +29,9 @@ const (
 	// vacantFor is how long a kept VIP may have no holder. A shorter time would reset connections while the VIP returns to
 	// this node. A longer one may outlast a reboot of the new holder, which then drops this node's tickles.
 	vacantFor = 2 * time.Second
+	// rejoinWithin is how long a handover without a deadline waits for a new holder that has failed, and may only have paused too.
+	// With a longer time, idle clients wait longer for their reset.
+	rejoinWithin = 3 * time.Second
 )
 
 // keepingPhase is the phase of a handover on the old holder. doc.go has the transitions.
@@ -56,9 +59,11 @@ type keeping struct {
 	unboundAt time.Time
 	// vacantSince is zero while some node holds the VIP.
 	vacantSince time.Time
-	// obstacle is why the new holder cannot pass the connections on, or "".
-	obstacle string
-	doubt    doubt
+	// failedSince is zero unless the new holder has failed.
+	failedSince time.Time
+	// isStranded is true if the VIP has moved on to a holder that starts no handover.
+	isStranded bool
+	doubt      doubt
 
 	// used has the backends with open connections at the last count, and unreachable has those that this node has given up.
 	used        []usedBackend
@@ -100,8 +105,18 @@ func (k *keeping) enter(next keepingPhase, now time.Time) {
 	}
 }
 
+// startPeriod gives the handover a deadline, unless it has one.
+func (k *keeping) startPeriod(now time.Time) {
+	if k.Until.IsZero() {
+		k.Until = now.Add(model.HandoverPeriod + keepLonger)
+	}
+}
+
 // follow takes note of where the VIP is, and of the new holder's heartbeat.
 func (k *keeping) follow(view View, now time.Time) {
+	if view.IsCordoned {
+		k.startPeriod(now)
+	}
 	if k.ports == nil {
 		k.ports = portsOf(k.planned)
 	}
@@ -115,17 +130,15 @@ func (k *keeping) follow(view View, now time.Time) {
 	}
 
 	successor := view.Peer(k.Via)
-	needsPassing := k.isOpen && !k.isBound
-	switch {
 	// A node that has been cut off takes its peers for failed, until they answer again.
-	case successor.Failed && (k.phase != unconfirmed || !k.isBound):
-		k.obstacle = "the new holder has failed"
-	// If the VIP moves on after a port has changed its forwarding mode, its next holder starts no handover.
-	case needsPassing && k.hasLostPorts() && !slices.Contains([]string{"", successor.Node}, view.Holder(k.VIP)):
-		k.obstacle = notPassedOn
-	default:
-		k.obstacle = ""
+	if successor.Failed && (k.phase != unconfirmed || !k.isBound) {
+		k.failedSince = cmp.Or(k.failedSince, now)
+	} else {
+		k.failedSince = time.Time{}
 	}
+	// If the VIP moves on after a port has changed its forwarding mode, its next holder starts no handover.
+	needsPassing := k.isOpen && !k.isBound
+	k.isStranded = needsPassing && k.hasLostPorts() && !slices.Contains([]string{"", successor.Node}, view.Holder(k.VIP))
 
 	isReported := successor.Alive && (model.Has(successor.Report.Passing, k.VIP) || successor.Report.Truncated)
 	if isReported {
@@ -148,10 +161,12 @@ func (k *keeping) hasLostPorts() bool { return len(k.planned.HandoverPorts()) < 
 // whyItEnds returns why the handover must end although connections may be open, or "".
 func (k *keeping) whyItEnds(now time.Time) string {
 	switch {
-	case !now.Before(k.Until):
+	case isOver(k.Until, now):
 		return "the period has ended"
-	case k.obstacle != "":
-		return k.obstacle
+	case !k.failedSince.IsZero() && (!k.Until.IsZero() || now.Sub(k.failedSince) >= rejoinWithin):
+		return "the new holder has failed"
+	case k.isStranded:
+		return notPassedOn
 	case !k.vacantSince.IsZero() && now.Sub(k.vacantSince) >= vacantFor:
 		return "no node holds the VIP"
 	case k.doubt.isTooLong(now):
@@ -176,9 +191,11 @@ func (t *Tracker) updateKeeping(view View, now time.Time) {
 		switch kept := t.keeping[move.VIP]; {
 		case !found:
 		case kept == nil:
-			t.keeping[move.VIP] = newKeeping(model.Keeping{
-				VIP: move.VIP, Via: move.Peer, Slot: slot, Until: now.Add(model.HandoverPeriod + keepLonger), Unconfirmed: move.IsFailover,
-			})
+			kept = newKeeping(model.Keeping{VIP: move.VIP, Via: move.Peer, Slot: slot, Unconfirmed: move.IsFailover})
+			t.keeping[move.VIP] = kept
+			if !move.IsFailover {
+				kept.startPeriod(now)
+			}
 		case !move.IsFailover: // the end of every transfer looks like a failover
 			kept.Via, kept.Slot = move.Peer, slot
 		}

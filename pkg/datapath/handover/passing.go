@@ -21,7 +21,7 @@ type Cause string
 
 // The causes.
 const (
-	PeriodEnded Cause = "five minutes have passed since the move"
+	PeriodEnded Cause = "five minutes have passed since the move or the cordon"
 	NoAnswer    Cause = "packets did not reach that node and return"
 	NotKept     Cause = "that node no longer serves them"
 	NoSpeaker   Cause = "the speaker of that node is not responding"
@@ -126,7 +126,11 @@ func (p *passing) isReported() bool {
 func (p *passing) follow(old Peer, lacksAPI bool, now time.Time) {
 	p.node = cmp.Or(old.Node, p.node)
 	_, isListed := old.Report.KeepsUntil(p.VIP)
-	isReported := old.Alive && (isListed || old.Report.Truncated)
+	isReported := old.Alive && (isListed || old.Report.MayOmit(p.VIP))
+	if isReported && old.Report.HasDeadline(p.VIP) {
+		p.startPeriod(now)
+	}
+
 	switch {
 	case isReported:
 		p.report = listed
@@ -147,10 +151,17 @@ func (p *passing) follow(old Peer, lacksAPI bool, now time.Time) {
 	}
 }
 
+// startPeriod gives the handover a deadline, unless it has one.
+func (p *passing) startPeriod(now time.Time) {
+	if p.Until.IsZero() {
+		p.Until = now.Add(model.HandoverPeriod)
+	}
+}
+
 // whyItEnds returns why a running handover must end, or "".
 func (p *passing) whyItEnds(now time.Time, isAbsent func(node string) bool) Cause {
 	switch {
-	case !now.Before(p.Until):
+	case isOver(p.Until, now):
 		return PeriodEnded
 	case p.phase == bypassed:
 	case p.isBroken(now.Sub(p.startedAt)):
@@ -183,16 +194,18 @@ func (t *Tracker) startPassing(move Move, now time.Time) {
 		return // the connections are reset
 	}
 
-	next := &passing{Passing: model.Passing{VIP: vip, To: from, Until: now.Add(model.HandoverPeriod)}, phase: serving, startedAt: now}
+	next := &passing{Passing: model.Passing{VIP: vip, To: from}, phase: serving, startedAt: now}
 	if move.IsFailover {
 		next.origin, next.absence = afterFailover, move.Absence
+	} else {
+		next.startPeriod(now)
 	}
 	if next.absence.IsSilent() {
 		next.enter(waiting, "", now)
 	}
 
 	others := slices.DeleteFunc(t.passing[vip], func(p *passing) bool {
-		if p.To == from && !p.Ending {
+		if bothHaveDeadlines := !p.Until.IsZero() && !next.Until.IsZero(); p.To == from && !p.Ending && bothHaveDeadlines {
 			next.Until = p.Until // the kernel has this deadline
 		}
 		return p.To == from
@@ -243,7 +256,10 @@ func (t *Tracker) followClients(view View, p *passing, now time.Time) (isNeeded 
 	isMovingBack := kept != nil && kept.Via == p.To
 	isNeeded = isBound || (kept != nil && !isMovingBack)
 	hasReturned := !isBound && p.node != "" && view.Holder(p.VIP) == p.node // perhaps by way of other nodes
-	p.hasReturned = p.hasReturned || hasReturned
+	if hasReturned {
+		p.hasReturned = true
+		p.startPeriod(now) // the handovers of a VIP that goes round in a circle would otherwise keep each other alive
+	}
 
 	isBypassed := !isNeeded || hasReturned || isMovingBack
 	// A standby may give the VIP back to a holder that it does not reach. The clients then still send to this node.
@@ -290,6 +306,7 @@ func (t *Tracker) checkPassing(ctx context.Context) (changed bool) {
 		t.config.Notify() // at once, because a large conntrack table takes seconds to read
 	}
 	t.probe(ctx)
+	t.endUnused(ctx)
 
 	var connections []model.Connection
 	if t.findEnded(time.Now()) {

@@ -1,6 +1,7 @@
 package handover
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -82,6 +83,8 @@ type View struct {
 	Holder func(vip netip.Addr) string
 	// LacksAPI is true if the heartbeats of other nodes may be out of date.
 	LacksAPI bool
+	// IsCordoned is true if this node is cordoned or in maintenance.
+	IsCordoned bool
 }
 
 // Move is the arrival of a VIP on this node, or its departure.
@@ -119,6 +122,8 @@ type Tracker struct {
 	mustListClients bool
 	backendChecks   map[netip.AddrPort]*backendCheck
 	runningChecks   sync.WaitGroup
+	// usageCheckedAt is when endUnused last read conntrack.
+	usageCheckedAt time.Time
 	// peer is View.Peer of the last Update that found a handover.
 	peer func(netip.Addr) Peer
 	// duePrompts are the connections that the kernel must reset before their clients are tickled. The last Update has
@@ -153,7 +158,9 @@ func (t *Tracker) Load() error {
 		}
 	}
 
-	slices.SortFunc(found.Passing, func(a, b model.Passing) int { return a.Until.Compare(b.Until) })
+	slices.SortFunc(found.Passing, func(a, b model.Passing) int {
+		return cmp.Or(model.CompareBool(a.IsLast, b.IsLast), a.Until.Compare(b.Until))
+	})
 	for _, p := range found.Passing {
 		t.passing[p.VIP] = append(t.passing[p.VIP], loadedPassing(p, now))
 		t.addPredecessor(p.To, p.VIP)
@@ -230,11 +237,15 @@ func (t *Tracker) Keeps(vip netip.Addr) bool {
 	return t.keeping[vip] != nil && t.keeping[vip].phase != ending
 }
 
-// LastDeadline returns until when this node finishes the connections of any VIP, or the zero time.
+// LastDeadline returns until when this node finishes the connections of any VIP. It is zero if there are none, or if some have
+// no deadline.
 func (t *Tracker) LastDeadline() (last time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, kept := range t.keeping {
+		if kept.Until.IsZero() {
+			return time.Time{}
+		}
 		if until := kept.Until.Add(-keepLonger); until.After(last) {
 			last = until
 		}
@@ -248,7 +259,8 @@ func (t *Tracker) Report() (report model.HandoverReport) {
 	defer t.mu.Unlock()
 	for vip, kept := range t.keeping {
 		if kept.isOpen && kept.phase == confirmed {
-			report.Keeping = append(report.Keeping, model.KeptVIP{VIP: vip, Until: kept.Until.Add(-keepLonger).UTC().Truncate(time.Second)})
+			until := model.ShiftDeadline(kept.Until, -keepLonger)
+			report.Keeping = append(report.Keeping, model.KeptVIP{VIP: vip, Until: until.UTC().Truncate(time.Second)})
 		}
 	}
 	for vip, all := range t.passing {
@@ -290,6 +302,8 @@ func (t *Tracker) Run(ctx context.Context) {
 		}
 	}
 }
+
+func isOver(deadline, now time.Time) bool { return !deadline.IsZero() && !now.Before(deadline) }
 
 // doubt measures for how long the other node of a handover has not reported it.
 type doubt struct {

@@ -402,3 +402,90 @@ func TestARestartedSpeakerWaitsForItsVIP(t *testing.T) {
 		}
 	})
 }
+
+func TestAfterAFailoverTheOldHolderSetsTheDeadline(t *testing.T) {
+	until, earlierVIP := time.Unix(1, 0), vip.Prev()
+	for name, test := range map[string]struct {
+		report model.HandoverReport
+		cause  Cause // "": it continues
+	}{
+		"none":                    {model.HandoverReport{Keeping: []model.KeptVIP{{VIP: vip}}}, ""},
+		"for this VIP":            {model.HandoverReport{Keeping: []model.KeptVIP{{VIP: vip, Until: until}}}, PeriodEnded},
+		"for another VIP":         {model.HandoverReport{Keeping: []model.KeptVIP{{VIP: earlierVIP, Until: until}, {VIP: vip}}}, ""},
+		"none in a truncated one": {model.HandoverReport{Keeping: []model.KeptVIP{{VIP: earlierVIP}}, Truncated: true}, ""},
+		"for all listed VIPs":     {model.HandoverReport{Keeping: []model.KeptVIP{{VIP: earlierVIP, Until: until}}, Truncated: true}, PeriodEnded},
+		// Two nodes that pass many VIPs to each other would otherwise do so forever.
+		"only the other list is truncated": {model.HandoverReport{Passing: []netip.Addr{otherVIP}, Truncated: true}, NotKept},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runOnNode(t, func(t *testing.T, n *fakeNode) {
+				n.pass(vip, false, netip.MustParseAddr("10.0.0.1"))
+				view := holding(vip)
+				view.Arrivals[0].IsFailover = true
+				view.Peer = func(netip.Addr) Peer { return Peer{Node: "old", Alive: true, OnLink: true, Report: test.report} }
+				n.Update(view)
+				n.after(model.HandoverPeriod + time.Second)
+				if test.cause == "" {
+					n.expectResets(t)
+				} else {
+					n.expectResets(t, Reset{vip, "old", test.cause, 1})
+				}
+			})
+		})
+	}
+}
+
+func TestARestartedSpeakerKnowsTheLastOldHolder(t *testing.T) {
+	runOnNode(t, func(t *testing.T, n *fakeNode) {
+		n.left.Passing = []model.Passing{{VIP: vip, To: oldHolder, IsLast: true}, {VIP: vip, To: oldHolder.Next(), Until: time.Now().Add(time.Minute)}}
+		if err := n.Load(); err != nil {
+			t.Fatal(err)
+		}
+		if passing := n.State().Passing; !passing[0].IsLast || passing[1].IsLast {
+			t.Errorf("the state is %+v", passing)
+		}
+	})
+}
+
+func TestAHandoverGetsADeadlineWhenTheVIPReturnsByWayOfAnotherNode(t *testing.T) {
+	runOnNode(t, func(t *testing.T, n *fakeNode) {
+		view := holding(vip)
+		view.Arrivals[0].IsFailover = true
+		view.Peer = func(netip.Addr) Peer { return Peer{Node: "old", Alive: true, OnLink: true} }
+		n.Update(view)
+
+		view.Arrivals, view.Bindings = nil, nil
+		view.Departures = []Move{{VIP: vip, Peer: oldHolder.Next(), IsFailover: true}}
+		if p := n.Update(view).Passing[0]; !p.Until.IsZero() {
+			t.Errorf("the node in the middle has the deadline %v", p.Until)
+		}
+		view.Holder = func(netip.Addr) string { return "old" }
+		if p := n.Update(view).Passing[0]; p.Until.IsZero() {
+			t.Error("the handover has no deadline")
+		}
+	})
+}
+
+// The old holder goes on counting the connections of the clients on both nodes, which this node has reset.
+func TestAHandoverWithoutADeadlineEndsWithItsLastPassedConnection(t *testing.T) {
+	runOnNode(t, func(t *testing.T, n *fakeNode) {
+		n.pass(vip, false, netip.MustParseAddr("10.0.0.1"))
+		view := holding(vip)
+		view.Arrivals[0].IsFailover = true
+		view.Peer = func(netip.Addr) Peer {
+			return Peer{Node: "old", Alive: true, OnLink: true, Report: model.HandoverReport{Keeping: []model.KeptVIP{{VIP: vip}}}}
+		}
+		n.Update(view)
+		n.after(2*model.HandoverPeriod + time.Minute)
+		if report := n.Report(); len(report.Passing) != 1 {
+			t.Fatalf("with a connection the report is %+v", report)
+		}
+
+		n.locked(func() { n.passed = nil })
+		n.after(model.HandoverPeriod)
+		n.expectResets(t)
+		if state := n.State(); !state.IsEmpty() {
+			t.Errorf("without a connection the state is %+v", state)
+		}
+	})
+}

@@ -24,7 +24,7 @@ type Reboot struct {
 	HeldVIPs      int `json:"heldVIPs"`
 	RoutedVIPs    int `json:"routedVIPs"`
 	FinishingVIPs int `json:"finishingVIPs"`
-	// Until is when the node stops finishing connections at the latest.
+	// Until is when the node stops finishing connections at the latest. It is nil if there is no deadline.
 	Until *metav1.Time `json:"until,omitempty"`
 	// Unknown says why the node could not be checked.
 	Unknown string `json:"unknown,omitempty"`
@@ -51,7 +51,9 @@ func (c *Cluster) checkReboots(p *Part, in *Installation) (reboots []Reboot) {
 			p.Notes.add(node.Name, "StillHoldsVIPs", describeRemainingVIPs(node, blockers))
 		}
 		if blockers.Finishing > 0 {
-			reboot.Until = new(metav1.NewTime(blockers.Until))
+			if !blockers.Until.IsZero() {
+				reboot.Until = new(metav1.NewTime(blockers.Until))
+			}
 			p.Notes.add(node.Name, "FinishesConnections", fmt.Sprintf("do not reboot yet. The node finishes the connections of %s, %s",
 				countNoun(blockers.Finishing, "VIP"), describeDeadline(blockers.Until, c.facts.Now)))
 		}
