@@ -136,7 +136,7 @@ func (h handoverKernel) AnsweredProbes() (numbers []uint32, err error) {
 }
 
 // Probe takes the path of a client's packet, and the LAN may lose it or its answer.
-func (h handoverKernel) Probe(client model.PassedClient, to model.Predecessor, number uint32) error {
+func (h handoverKernel) Probe(client model.PassedClient, to model.Predecessor, number uint32, lane int) error {
 	n := h.process.node
 	h.whenRunning(func() {
 		h.process.countCost("probes of old holders")
@@ -145,7 +145,7 @@ func (h handoverKernel) Probe(client model.PassedClient, to model.Predecessor, n
 				return
 			}
 		}
-		s := segment{client: netip.AddrPortFrom(client.Addr, probePort), to: client.To, home: n.hostOf(client.Addr), probe: number}
+		s := segment{client: netip.AddrPortFrom(client.Addr, probePort+uint16(lane)), to: client.To, home: n.hostOf(client.Addr), probe: number}
 		if entry, found := n.scheduleToOldHolder(s, to); found {
 			n.kernel.connections.add(entry)
 			n.sendToOldHolder(s, entry, clientTTL)

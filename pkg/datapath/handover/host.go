@@ -20,6 +20,8 @@ const (
 	probePorts = 256
 	// firstProbePort is above 20, because IPVS never schedules a packet from the data port of FTP (ip_vs_schedule).
 	firstProbePort = 21
+	// laneDistance separates the ports of the lanes, so that old holders with nearby addresses share none.
+	laneDistance = 14
 )
 
 // listTimeout limits the time for reading the conntrack table, which may have millions of entries. No probe is sent meanwhile.
@@ -34,15 +36,15 @@ type Host struct {
 
 // probePort returns the source port of the probes for an old holder. It depends on the old holder, because IPVS
 // remembers where a probe went.
-func probePort(to model.Predecessor) uint16 {
-	return uint16(uint32(to.Mark())>>1%(probePorts-firstProbePort) + firstProbePort)
+func probePort(to model.Predecessor, lane int) uint16 {
+	return uint16((int(to.Mark()>>1)+lane*laneDistance)%(probePorts-firstProbePort) + firstProbePort)
 }
 
 // Probe implements Kernel.
-func (h Host) Probe(client model.PassedClient, to model.Predecessor, number uint32) error {
+func (h Host) Probe(client model.PassedClient, to model.Predecessor, number uint32, lane int) error {
 	mark := uint32(to.Mark())
 	return h.Sender.Inject(ippacket.Segment{
-		From: netip.AddrPortFrom(client.Addr, probePort(to)), To: client.To,
+		From: netip.AddrPortFrom(client.Addr, probePort(to, lane)), To: client.To,
 		Seq: binary.BigEndian.Uint32(binary.NativeEndian.AppendUint32(nil, mark)), Ack: probePrefix | number,
 		Flags: ippacket.ACK, Window: 1024, TTL: probeTTL,
 	})

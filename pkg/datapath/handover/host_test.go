@@ -11,8 +11,13 @@ func TestIPVSSchedulesTheProbesForEveryAddress(t *testing.T) {
 	const ftpData = 20
 	for i := range 1 << 16 {
 		addr := netip.AddrFrom4([4]byte{192, 168, byte(i >> 8), byte(i)})
-		if port := probePort(model.Predecessor{Addr: addr}); port == 0 || port == ftpData || port >= probePorts {
-			t.Fatalf("the probes for %s have the source port %d", addr, port)
+		var isUsed [probePorts]bool
+		for lane := range 2 * burstSize {
+			port := probePort(model.Predecessor{Addr: addr}, lane)
+			if port == 0 || port == ftpData || port >= probePorts || isUsed[port] {
+				t.Fatalf("the probes for %s have the source port %d in lane %d", addr, port, lane)
+			}
+			isUsed[port] = true
 		}
 	}
 }

@@ -23,6 +23,7 @@ type Cause string
 const (
 	PeriodEnded Cause = "five minutes have passed since the move or the cordon"
 	NoAnswer    Cause = "packets did not reach that node and return"
+	Lossy       Cause = "too many packets were lost on their way through that node"
 	NotKept     Cause = "that node no longer serves them"
 	NoSpeaker   Cause = "the speaker of that node is not responding"
 	NoBackend   Cause = "that node cannot reach their backends"

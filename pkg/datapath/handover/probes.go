@@ -40,6 +40,8 @@ type prober struct {
 	failedReads int
 	// lastOrphans are the connections that have been tickled since the kernel listed them as orphans.
 	lastOrphans map[model.Connection]bool
+	// lossMeters has the old holders whose paths are being measured.
+	lossMeters map[netip.Addr]*lossMeter
 }
 
 // clients has the results of the probes of one handover. Each client is in pending or proven, unless it was refused.
@@ -63,6 +65,7 @@ type probe struct {
 	client model.PassedClient
 	to     netip.Addr
 	number uint32
+	lane   int
 }
 
 // isBroken reports whether the path works for no client. One refused client does not show that at first, because the old
@@ -88,7 +91,7 @@ func (t *Tracker) probe(ctx context.Context) {
 	}
 
 	for _, p := range t.nextProbes(unproven, model.SetOf(answers), time.Now()) {
-		if err := kernel.Probe(p.client, model.Predecessor{Addr: p.to}, p.number); err != nil {
+		if err := kernel.Probe(p.client, model.Predecessor{Addr: p.to}, p.number, p.lane); err != nil {
 			// The probe counts as lost.
 			klog.FromContext(ctx).V(2).Info("Cannot probe the path to the previous holder of a VIP", "vip", p.client.To.Addr(), "err", err)
 		}
@@ -139,6 +142,7 @@ func (t *Tracker) nextProbes(unproven []model.PassedClient, answered map[uint32]
 
 	recheck := now.Add(max(recheckEvery, time.Duration(len(t.passing))*recheckPerVIP))
 	isHeard := model.Memoize(func(node string) bool { return t.config.HeardWithin(node, silentAgainAfter) })
+	lossy := t.judgeLosses(answered)
 	for _, all := range t.passing {
 		for _, p := range all {
 			if p.phase != serving || p.mayBeUnaware(now, isHeard) {
@@ -147,21 +151,47 @@ func (t *Tracker) nextProbes(unproven []model.PassedClient, answered map[uint32]
 			if hasLostPath := p.judge(answered, p.absence.IsSilent()); hasLostPath || t.failedReads >= maxMisses {
 				p.enter(listing, NoAnswer, now)
 			}
+			if lossy[p.To] {
+				p.enter(listing, Lossy, now)
+			}
 
 			if len(p.pending) == 0 && len(p.proven) > 0 && !now.Before(p.recheckAt) {
 				p.pending, p.proven, p.recheckAt = []*check{p.proven[0]}, p.proven[1:], recheck
 			}
-			for _, c := range p.pending[:min(len(p.pending), probesPerTick-len(probes))] {
-				if c.sent == 0 {
-					t.lastNumber = (t.lastNumber + 1) % (1 << ProbeBits)
-					c.number = t.lastNumber
-				}
-				c.sent++
-				probes = append(probes, probe{c.client, p.To, c.number})
-			}
+			probes = t.appendProbes(probes, p)
+		}
+	}
+	return append(t.nextBursts(), probes...) // first, so that they do not meet a full queue
+}
+
+// appendProbes adds the probes for the pending clients of a handover, up to probesPerTick.
+func (t *Tracker) appendProbes(probes []probe, p *passing) []probe {
+	for _, c := range p.pending {
+		if len(probes) >= probesPerTick {
+			break
+		}
+		if c.sent == 0 {
+			c.number = t.nextNumber()
+		} else if c.wasProven {
+			t.suspectLoss(p.To, c.client)
+		}
+		c.sent++
+
+		// The last attempt is a burst, because in days of checks a slight loss would otherwise hit all attempts of one.
+		lanes := 1
+		if c.wasProven && c.sent == maxMisses {
+			lanes = burstSize
+		}
+		for lane := range lanes {
+			probes = append(probes, probe{c.client, p.To, c.number, lane})
 		}
 	}
 	return probes
+}
+
+func (t *Tracker) nextNumber() uint32 {
+	t.lastNumber = (t.lastNumber + 1) % (1 << ProbeBits)
+	return t.lastNumber
 }
 
 func (s *clients) add(client model.PassedClient) {

@@ -30,7 +30,8 @@ type Kernel interface {
 	UnprovenClients() ([]model.PassedClient, error)
 	Orphans() ([]model.Connection, error)
 	// Probe sends a probe for a client to an old holder. AnsweredProbes then returns number, which must fit into ProbeBits.
-	Probe(client model.PassedClient, to model.Predecessor, number uint32) error
+	// The lane selects the source port. A client's probes must differ in it while they are under way.
+	Probe(client model.PassedClient, to model.Predecessor, number uint32, lane int) error
 	AnsweredProbes() ([]uint32, error)
 	// Passed lists the open connections that this node passes on.
 	Passed() ([]model.Connection, error)
@@ -137,7 +138,7 @@ func New(config Config) *Tracker {
 	return &Tracker{
 		config: config, wake: make(chan struct{}, 1),
 		passing: map[netip.Addr][]*passing{}, predecessors: map[netip.Addr]map[netip.Addr]bool{}, keeping: map[netip.Addr]*keeping{},
-		backendChecks: map[netip.AddrPort]*backendCheck{},
+		backendChecks: map[netip.AddrPort]*backendCheck{}, prober: prober{lossMeters: map[netip.Addr]*lossMeter{}},
 	}
 }
 

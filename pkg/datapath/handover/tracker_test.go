@@ -37,6 +37,8 @@ type fakeNode struct {
 	resets    []Reset
 	// silentSince is when the old holder's speaker has stopped responding, or zero.
 	silentSince time.Time
+	// loses says whether a probe or its answer is lost. It is optional.
+	loses func() bool
 	// backends have open connections, and checkErrors has the results of their checks.
 	backends    map[netip.AddrPort]int
 	checkErrors map[netip.AddrPort]error
@@ -73,9 +75,10 @@ func (n *fakeNode) UnprovenClients() (clients []model.PassedClient, err error) {
 	return clients, err
 }
 
-func (n *fakeNode) Probe(client model.PassedClient, _ model.Predecessor, number uint32) error {
+func (n *fakeNode) Probe(client model.PassedClient, _ model.Predecessor, number uint32, _ int) error {
 	n.locked(func() {
-		if n.probes++; !n.filtered[client] {
+		isLost := n.filtered[client] || (n.loses != nil && n.loses())
+		if n.probes++; !isLost {
 			n.answers = append(n.answers, number)
 		}
 	})
