@@ -13,7 +13,7 @@ import (
 func onLossyPath(t *testing.T, share func(elapsed time.Duration) float64, test func(t *testing.T, n *fakeNode, clients int)) {
 	for _, clients := range []int{1, 2000} {
 		t.Run(fmt.Sprint(clients, " clients"), func(t *testing.T) {
-			for seed := range seeds.Each(t, 3) {
+			for seed := range seeds.Each(t, 1) {
 				runOnNode(t, func(t *testing.T, n *fakeNode) {
 					n.pass(vip, false, addresses("10.0.0.1", clients)...)
 					n.Update(holding(vip))

@@ -112,7 +112,9 @@ func TestTheRebootsOfAThousandNodesFitOnAScreen(t *testing.T) {
 
 func TestWhyNamesAnOldHolderThatCannotListAllItsVIPs(t *testing.T) {
 	const line = "n3 may still serve TCP connections from before the move, until 12:04:00 UTC"
-	listing := func(vip string) []model.KeptVIP { return []model.KeptVIP{{VIP: netip.MustParseAddr(vip)}} }
+	listing := func(vip string) []model.KeptVIP {
+		return []model.KeptVIP{{VIP: netip.MustParseAddr(vip), Until: timeAgo(-time.Minute)}}
+	}
 	for name, test := range map[string]struct {
 		report   model.HandoverReport
 		movedAgo time.Duration
