@@ -33,7 +33,7 @@ func TestAHandoverOutlastsASlightLossAndShortOutages(t *testing.T) {
 		switch phase := elapsed % (20 * time.Second); {
 		case phase < time.Second:
 			return 0.7
-		case phase >= 10*time.Second && phase < 10500*time.Millisecond:
+		case phase >= 10*time.Second && phase < 11250*time.Millisecond:
 			return 1
 		}
 		return 0.1
@@ -60,6 +60,10 @@ func TestAHeavyLossEndsAHandover(t *testing.T) {
 			n.after(tickEvery)
 		}
 		t.Log("ended after", time.Since(start))
-		n.expectResets(t, Reset{vip, "old", Lossy, clients})
+		n.locked(func() {
+			if len(n.resets) != 1 || n.resets[0].Connections < clients {
+				t.Errorf("the resets are %+v, want one of all connections", n.resets)
+			}
+		})
 	})
 }

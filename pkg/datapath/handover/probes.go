@@ -27,7 +27,7 @@ const (
 	// recheckEvery is how often one proven client of each VIP is probed again, to notice that the old holder has gone.
 	// With many VIPs, recheckPerVIP limits the rate.
 	recheckEvery, recheckPerVIP = 500 * time.Millisecond, 2 * time.Millisecond
-	// probesPerTick limits the rate of probes to that of tickles.
+	// probesPerTick limits the rate of attempts to that of tickles.
 	probesPerTick = 5000
 	// maxRefused and maxClients limit the state of one handover, because anybody can send packets from new addresses.
 	// A handover with more clients ends.
@@ -142,7 +142,7 @@ func (t *Tracker) nextProbes(unproven []model.PassedClient, answered map[uint32]
 
 	recheck := now.Add(max(recheckEvery, time.Duration(len(t.passing))*recheckPerVIP))
 	isHeard := model.Memoize(func(node string) bool { return t.config.HeardWithin(node, silentAgainAfter) })
-	lossy := t.judgeLosses(answered)
+	lossy, budget := t.judgeLosses(answered), probesPerTick
 	for _, all := range t.passing {
 		for _, p := range all {
 			if p.phase != serving || p.mayBeUnaware(now, isHeard) {
@@ -158,32 +158,31 @@ func (t *Tracker) nextProbes(unproven []model.PassedClient, answered map[uint32]
 			if len(p.pending) == 0 && len(p.proven) > 0 && !now.Before(p.recheckAt) {
 				p.pending, p.proven, p.recheckAt = []*check{p.proven[0]}, p.proven[1:], recheck
 			}
-			probes = t.appendProbes(probes, p)
+			due := p.pending[:min(len(p.pending), budget)]
+			probes, budget = t.appendProbes(probes, p.To, due), budget-len(due)
 		}
 	}
 	return append(t.nextBursts(), probes...) // first, so that they do not meet a full queue
 }
 
-// appendProbes adds the probes for the pending clients of a handover, up to probesPerTick.
-func (t *Tracker) appendProbes(probes []probe, p *passing) []probe {
-	for _, c := range p.pending {
-		if len(probes) >= probesPerTick {
-			break
-		}
+// appendProbes adds the next attempt of each check of the path to an old holder.
+func (t *Tracker) appendProbes(probes []probe, to netip.Addr, due []*check) []probe {
+	for _, c := range due {
 		if c.sent == 0 {
 			c.number = t.nextNumber()
 		} else if c.wasProven {
-			t.suspectLoss(p.To, c.client)
+			t.suspectLoss(to, c.client)
 		}
 		c.sent++
 
-		// The last attempt is a burst, because in days of checks a slight loss would otherwise hit all attempts of one.
+		// In days of checks, a slight loss would hit all attempts of one that a short outage leaves. So the second and the
+		// last attempt are bursts, and only an outage that covers both can fail a client.
 		lanes := 1
-		if c.wasProven && c.sent == maxMisses {
+		if c.wasProven && (c.sent == 2 || c.sent == maxMisses) {
 			lanes = burstSize
 		}
 		for lane := range lanes {
-			probes = append(probes, probe{c.client, p.To, c.number, lane})
+			probes = append(probes, probe{c.client, to, c.number, lane})
 		}
 	}
 	return probes
