@@ -15,7 +15,8 @@ const takeoverKnownWithin = 5 * time.Second
 func (s *State) WithholdsAnnouncement(now Instant, vip string) bool {
 	state, suspectedAt := s.view.States[vip], s.takeoverSuspectedAt
 	isUnresolved := s.view.RenewedAt < suspectedAt && now < suspectedAt.Add(takeoverKnownWithin)
-	return isUnresolved && state.Phase != Defending && (state.Phase != Announcing || state.Since.Add(maxBindTime) < suspectedAt)
+	isNew := state.Phase == Announcing && state.Since.Add(maxBindTime) >= suspectedAt
+	return isUnresolved && !isNew && state.Phase != Defending
 }
 
 // suspectTakeoverIfCutOff takes the loss of all peers as a sign of a takeover.

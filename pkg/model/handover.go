@@ -179,7 +179,8 @@ func (r HandoverReport) KeepsUntil(vip netip.Addr) (until time.Time, found bool)
 // one is complete.
 func (r HandoverReport) MayOmit(vip netip.Addr) bool {
 	listed := len(r.Keeping)
-	return r.Truncated && listed >= len(r.Passing) && (listed == 0 || r.Keeping[listed-1].VIP.Less(vip))
+	isTruncated := r.Truncated && listed >= len(r.Passing)
+	return isTruncated && (listed == 0 || r.Keeping[listed-1].VIP.Less(vip))
 }
 
 // HasDeadline reports whether the node has a deadline for the connections of a VIP. An omitted VIP has one if all listed VIPs do.
