@@ -403,8 +403,7 @@ spec:
               forwarding:
                 description: >-
                   forwarding selects how packets are sent to the backends. If empty, Masquerade is used, and Transparent for pods of a pool with BGP in
-                  announce and the scheduler mh, except for most Services with sessionAffinity.
-                  If IPVS cannot work, an empty value falls back to ServiceProxy, even without allowServiceProxy.
+                  announce and the scheduler mh. If IPVS cannot work, an empty value falls back to ServiceProxy, even without allowServiceProxy.
                   With Transparent, Direct and Tunnel the backends see the client's address, the client gets the answer
                   directly, not through the holder of the VIP, and most connections continue when the VIP moves.
                   Transparent is for pods. Direct and Tunnel need backends that are nodes (the kinds Nodes and

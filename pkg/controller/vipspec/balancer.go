@@ -37,7 +37,6 @@ import (
 //  2. keepPortsFromEBPF returns the ports to IPVS if Cilium or Calico might ignore them or their source ranges.
 //  3. replaceUnworkableDefaults switches to ServiceProxy if nobody has chosen a mode, and IPVS is missing, kube-proxy deletes
 //     its services, or Calico would open NodePorts. If only the scheduler mh is missing, IPVS stays, with another scheduler.
-//     masqueradeForAffinity then replaces BGP's default, Transparent, if the Service has session affinity.
 //  4. applyInternalTrafficSetting leaves pods and nodes to the service proxy, if the pool asks for that.
 //  5. fallBackToCilium leaves the Service to Cilium if a setting of Cilium would make replies bypass IPVS.
 //  6. warnAboutCalicoNodePorts reports an address that still needs a setting of Calico.
@@ -60,7 +59,6 @@ func (b *builder) chooseBalancer(spec *v1alpha1.VIPSpec, portConflict bool) (war
 			"Add the pool to kube-proxy's ipvs.excludeCIDRs, and set its nodePortAddresses to "+reason.NodePortAddresses+". "+
 			"Fairlead does not switch to forwarding mode ServiceProxy, because "+obstacle)
 	}
-	b.masqueradeForAffinity(spec.Frontends)
 
 	b.applyInternalTrafficSetting(spec.Frontends)
 	warnings = append(warnings, b.fallBackToCilium(spec.Frontends)...)
@@ -311,9 +309,6 @@ func (b *builder) mayNeedIPVS(f v1alpha1.Frontend) bool {
 // whyFrontendNeedsIPVS names a setting of a frontend that the forwarding mode ServiceProxy does not support, or returns "".
 func whyFrontendNeedsIPVS(f v1alpha1.Frontend) string {
 	if f.Forwarding == v1alpha1.ForwardTransparent && f.ExternalTrafficPolicy != corev1.ServiceExternalTrafficPolicyLocal {
-		if f.AffinitySeconds > 0 {
-			return "each node would choose its own pod for a client, despite sessionAffinity"
-		}
 		return "the pods would no longer see the client's IP"
 	}
 	if viprequest.IsClosed(f) {
@@ -384,25 +379,6 @@ func (b *builder) fallBackToScheduler(frontends []v1alpha1.Frontend, scheduler v
 			f.Forwarding = ""
 		}
 		frontends[i] = f
-	}
-}
-
-// masqueradeForAffinity replaces Transparent with Masquerade for a Service with session affinity, if that mode is only
-// the default of BGP. Transparent has no IPVS persistence, so each new pod would take clients from the others.
-//
-// Two kinds of Service keep the default. With externalTrafficPolicy Local, it has persistence. With a port range,
-// Masquerade would break passive FTP and RTP even while no pod changes (see compat.Table).
-func (b *builder) masqueradeForAffinity(frontends []v1alpha1.Frontend) {
-	hasRange := slices.ContainsFunc(b.requested(), func(f v1alpha1.Frontend) bool { return f.IsRange() })
-	if b.pool == nil || b.hasChosenMode() || hasRange {
-		return
-	}
-
-	for i, f := range frontends {
-		usesTunnels := f.Forwarding == v1alpha1.ForwardTransparent && f.ExternalTrafficPolicy != corev1.ServiceExternalTrafficPolicyLocal
-		if b.Owns(f) && usesTunnels && f.AffinitySeconds > 0 {
-			frontends[i].Forwarding = v1alpha1.ForwardMasquerade
-		}
 	}
 }
 
