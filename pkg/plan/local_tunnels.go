@@ -36,6 +36,8 @@ type localTunnelPlan struct {
 	hasReadyPod, drainsLocalPod bool
 	ownEndpoint                 netip.Addr
 	clientFacingInterfaces      []string
+	// awaitsDeadNode is true while a dead node may still return. A route that ended meanwhile would break all its connections.
+	awaitsDeadNode bool
 	// endpointsWithTerminatingPods has the tunnel endpoints of the nodes on which a pod is terminating.
 	endpointsWithTerminatingPods []netip.Addr
 	// deadNodes has the nodes with pods that do not answer pings. They must stay targets of pings after
@@ -147,8 +149,7 @@ func (s *vipSnapshot) nodesAsBackends(key model.Frontend, podsByNode map[string]
 		backend := model.Backend{Addr: netip.AddrPortFrom(node.TunnelEndpoint(key.Addr.Is4()), key.Port), Forwarding: model.Tunnel}
 		i, wasBackend := slices.BinarySearchFunc(previous.Backends, backend, model.Backend.Compare)
 		if s.deadNode(name) != "" {
-			// A node without a ready pod may soon lose its route, and could not reset the connections then.
-			if wasBackend && key.Proto == model.TCP && podsByNode[s.Node].anyReady {
+			if wasBackend && key.Proto == model.TCP {
 				backends = append(backends, backend)
 			}
 			continue
@@ -206,6 +207,9 @@ func (f *frontendPlan) drainUnreadyNodes(s *vipSnapshot, frontend *v1alpha1.Fron
 			return false
 		case s.deadNode(b.Addr.Addr().String()) != "":
 			drain.Limit = deadNodeGrace
+			stays := drains.recordDrain(drain)
+			t.awaitsDeadNode = t.awaitsDeadNode || stays
+			return !stays
 		case slices.Contains(t.endpointsWithTerminatingPods, b.Addr.Addr()):
 			return false
 		}
@@ -218,7 +222,8 @@ func (t *localTunnelPlan) addToVIPPlan(p *VIPPlan) {
 	p.State.VirtualServices = append(p.State.VirtualServices, t.outside)
 	p.Hosts = append(p.Hosts, t.deadNodes...)
 	p.preservesClientIP = true
-	p.lacksWayToReadyPod = p.lacksWayToReadyPod || (!t.hasReadyPod && !t.tunnelsAll())
+	hasWayToReadyPod := t.hasReadyPod || t.tunnelsAll() || t.awaitsDeadNode
+	p.lacksWayToReadyPod = p.lacksWayToReadyPod || !hasWayToReadyPod
 	p.drainsLocalPod = p.drainsLocalPod || t.drainsLocalPod
 
 	shared := &p.nodeWideState
