@@ -39,7 +39,7 @@ func (f *familyState) tunnelMTU(w *probeInput) int {
 	return min(f.mtu, max(slices.Min(proven), model.EthernetMTU))
 }
 
-// probeJumboFrames runs after a round with a partner. It checks that the partner's jumbo frames still arrive, and tries a few
+// probeJumboFrames runs after a round with a partner. It checks that the jumbo frames of one node still arrive, and tries a few
 // of the nodes that have not sent one yet.
 func (pr *Prober) probeJumboFrames(ctx context.Context, w *probeInput, f *familyState, partner string, probes []*frontendProbe) {
 	passed := slices.IndexFunc(probes, (*frontendProbe).passed)
@@ -53,12 +53,19 @@ func (pr *Prober) probeJumboFrames(ctx context.Context, w *probeInput, f *family
 
 	senders := model.SetOf(w.cluster.Senders())
 	maps.DeleteFunc(f.jumbo.mtuBySender, func(node string, _ int) bool { return !senders[node] })
-	if f.jumbo.mtuBySender[partner] > 0 {
-		pr.probeJumboFrame(ctx, f, partner, probe)
+	// The partner takes turns with the other nodes, because a standby may come back from a reboot with a smaller MTU.
+	recheck, others := partner, slices.DeleteFunc(w.cluster.Partners(), func(node string) bool { return node == partner })
+	if f.roundCount%2 == 1 && len(others) > 0 {
+		recheck = others[f.roundCount/2%len(others)]
+	}
+	if f.jumbo.mtuBySender[recheck] > 0 {
+		pr.probeJumboFrame(ctx, f, recheck, probe)
 	}
 
 	unproven := slices.DeleteFunc(w.cluster.Partners(), func(node string) bool { return f.jumbo.mtuBySender[node] >= f.mtu })
-	for _, node := range unproven[:min(len(unproven), frontendsPerRound)] {
+	for i := range min(len(unproven), frontendsPerRound) {
+		// Nodes that do not know the VIP must not keep the others from their turn.
+		node := unproven[(f.roundCount*frontendsPerRound+i)%len(unproven)]
 		if f.mtu > model.EthernetMTU && !time.Now().Before(f.jumbo.retryAt) {
 			pr.probeJumboFrame(ctx, f, node, probe)
 		}

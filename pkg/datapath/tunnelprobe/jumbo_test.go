@@ -68,7 +68,7 @@ func TestJumboFramesEndAndReturnWithTheNetwork(t *testing.T) {
 
 		var lost atomic.Int32
 		n.set(losingJumboFramesOf("n001", &lost))
-		advance(probeInterval)
+		advance(2 * probeInterval)
 		n.wantMTU(jumboRetry/2, 1500)
 		if got := lost.Load(); got != 2*jumboAttempts {
 			t.Errorf("%d jumbo frames were lost, want %d in each family", got, jumboAttempts)
@@ -77,6 +77,18 @@ func TestJumboFramesEndAndReturnWithTheNetwork(t *testing.T) {
 		n.set(faults{nodeMTU: jumboInterfaces})
 		advance(jumboRetry)
 		n.wantMTU(0, 9000)
+	})
+}
+
+func TestJumboFramesEndWhenAStandbyLosesThem(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNetwork(t, 3, 1, 1, faults{nodeMTU: jumboInterfaces})
+		advance(time.Second)
+		n.wantMTU(0, 9000)
+
+		n.set(losingJumboFramesOf("n003", new(atomic.Int32)))
+		advance(2 * probeInterval)
+		n.wantMTU(jumboRetry/2, 1500)
 	})
 }
 
