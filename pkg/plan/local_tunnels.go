@@ -189,11 +189,15 @@ func (f *frontendPlan) addLocalTunnels(s *vipSnapshot, t *localTunnelPlan, front
 		return
 	}
 	f.localTunnels = t
+	isLocalAndTerminating := func(ep endpointInfo) bool { return ep.isTerminating && ep.nodeName == s.Node }
 	t.drainsLocalPod = slices.ContainsFunc(f.activeDrains, func(d Drain) bool {
 		i, found := findEndpoint(endpoints, d.Backend)
-		return found && endpoints[i].isTerminating && endpoints[i].nodeName == s.Node
+		return found && isLocalAndTerminating(endpoints[i])
 	})
 	f.drainUnreadyNodes(s, frontend)
+
+	// While all other nodes are dead, a terminating pod takes new connections again, and has no drain.
+	t.drainsLocalPod = t.drainsLocalPod || (t.awaitsDeadNode && slices.ContainsFunc(endpoints, isLocalAndTerminating))
 }
 
 // drainUnreadyNodes limits how long a node of weight 0 stays a backend if it is dead, or none of its pods is terminating. A pod
