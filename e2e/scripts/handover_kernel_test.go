@@ -166,6 +166,12 @@ func (h handoverKernel) Passed() (passed []model.Connection, err error) {
 	return passed, nil
 }
 
+// ProlongPassed only lists the VIPs, because entries have no timeout.
+func (h handoverKernel) ProlongPassed(time.Duration) (map[netip.Addr]bool, error) {
+	passed, err := h.Passed()
+	return model.SetOf(model.Map(passed, func(c model.Connection) netip.Addr { return c.To.Addr() })), err
+}
+
 func (h handoverKernel) RecentlyPassed() ([]model.Connection, error) { return h.Passed() }
 
 func (h handoverKernel) HasScheduler(name string) (bool, error) {

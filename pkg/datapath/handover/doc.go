@@ -55,7 +55,7 @@
 //	waiting     resetting    the deadline of the Absence has passed
 //	serving     bypassed     the VIP is moving back to the old holder, or has returned to it
 //	bypassed    serving      that is no longer so
-//	any above   listing      the deadline has passed, a check every five minutes finds no connection in a handover without one,
+//	any above   listing      the deadline has passed, a handover without one passes no connection after five minutes,
 //	                         or after a transfer the old holder has lost its carrier or stopped before it reported any
 //	serving     listing      the path works for no client or keeps losing packets, there are too many clients, the kernel has
 //	                         been unreadable for 2 s, the old holder's heartbeat has lacked the VIP for 10 s, or its speaker

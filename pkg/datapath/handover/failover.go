@@ -33,6 +33,9 @@ const (
 	// silentAgainAfter is how long a returned holder may be silent before the probes start anyway. It exceeds the second
 	// between two keepalives.
 	silentAgainAfter = 2 * time.Second
+	// checkUsageEvery is long, because conntrack may be large. Two periods must fit into the five minutes for which conntrack
+	// remembers a connection without a reply (nf_conntrack_tcp_timeout_unacknowledged).
+	checkUsageEvery = 2 * time.Minute
 )
 
 // Absence is the time in which a failed holder may return. The handovers and the backends of that node wait for the same one.
@@ -115,39 +118,38 @@ func (t *Tracker) findReturns() (overdue []*passing, anyReturned bool) {
 	return overdue, anyReturned
 }
 
-// endUnused ends the handovers without a deadline that pass no connection. The old holder cannot tell: it counts the connections
-// that this node has reset until their idle timeout, which is a day.
-func (t *Tracker) endUnused(ctx context.Context) {
+// checkUsage looks after the handovers without a deadline. It keeps their quiet clients in conntrack, because this node must
+// tickle them if the old holder fails. It also ends the handovers that pass no connection. The old holder cannot tell: it counts
+// the connections that this node has reset until their idle timeout, which is a day.
+func (t *Tracker) checkUsage(ctx context.Context) {
 	due := t.dueForUsageCheck(time.Now())
 	if len(due) == 0 {
 		return
 	}
-	connections, err := t.config.Kernel.Passed()
+	isUsed, err := t.config.Kernel.ProlongPassed(2 * model.HandoverPeriod)
 	if err != nil {
 		klog.FromContext(ctx).Error(err, "Cannot check whether the previous holders of VIPs still have connections, will retry")
 		return
 	}
-	isUsed := model.SetOf(model.Map(connections, func(c model.Connection) netip.Addr { return c.To.Addr() }))
 
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, p := range due {
-		if !isUsed[p.VIP] {
+		if !isUsed[p.VIP] && time.Since(p.startedAt) >= model.HandoverPeriod {
 			p.enter(listing, NotKept, time.Now())
 		}
 	}
 }
 
-// dueForUsageCheck returns handovers only once in each period, because conntrack may be large.
 func (t *Tracker) dueForUsageCheck(now time.Time) (due []*passing) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if now.Sub(t.usageCheckedAt) < model.HandoverPeriod {
+	if now.Sub(t.usageCheckedAt) < checkUsageEvery {
 		return nil
 	}
 	for _, all := range t.passing {
 		for _, p := range all {
-			if p.Until.IsZero() && now.Sub(p.startedAt) >= model.HandoverPeriod {
+			if p.Until.IsZero() && now.Sub(p.startedAt) >= checkUsageEvery {
 				due, t.usageCheckedAt = append(due, p), now
 			}
 		}

@@ -59,9 +59,24 @@ func (h Host) AnsweredProbes() ([]uint32, error) {
 // Passed implements Kernel.
 func (Host) Passed() (passed []model.Connection, err error) {
 	_, err = nftables.EachEstablished(time.Now().Add(listTimeout), func(c model.Connection) {
-		if c.Passed && c.Client.Port() >= probePorts {
+		if isPassedForClient(c) {
 			passed = append(passed, c)
 		}
 	})
 	return passed, err
 }
+
+// ProlongPassed implements Kernel. It has no time limit, because a partial result would end handovers that are in use.
+func (Host) ProlongPassed(timeout time.Duration) (map[netip.Addr]bool, error) {
+	vips := map[netip.Addr]bool{}
+	err := nftables.ProlongEstablished(func(c model.Connection) bool {
+		if !isPassedForClient(c) {
+			return false
+		}
+		vips[c.To.Addr()] = true
+		return !c.Replied
+	}, timeout)
+	return vips, err
+}
+
+func isPassedForClient(c model.Connection) bool { return c.Passed && c.Client.Port() >= probePorts }

@@ -307,7 +307,7 @@ func (t *Tracker) checkPassing(ctx context.Context) (changed bool) {
 		t.config.Notify() // at once, because a large conntrack table takes seconds to read
 	}
 	t.probe(ctx)
-	t.endUnused(ctx)
+	t.checkUsage(ctx)
 
 	var connections []model.Connection
 	if t.findEnded(time.Now()) {

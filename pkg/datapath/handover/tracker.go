@@ -35,6 +35,9 @@ type Kernel interface {
 	AnsweredProbes() ([]uint32, error)
 	// Passed lists the open connections that this node passes on.
 	Passed() ([]model.Connection, error)
+	// ProlongPassed sets the conntrack timeout of the passed connections that have had no reply. It returns the VIPs that have
+	// any passed connection.
+	ProlongPassed(timeout time.Duration) (vips map[netip.Addr]bool, err error)
 	// RecentlyPassed is quick even if conntrack is full, but also lists the connections that have closed.
 	RecentlyPassed() ([]model.Connection, error)
 	OpenConnections(model.Frontend) (map[netip.AddrPort]int, error)
@@ -123,7 +126,7 @@ type Tracker struct {
 	mustListClients bool
 	backendChecks   map[netip.AddrPort]*backendCheck
 	runningChecks   sync.WaitGroup
-	// usageCheckedAt is when endUnused last read conntrack.
+	// usageCheckedAt is when checkUsage last read conntrack.
 	usageCheckedAt time.Time
 	// peer is View.Peer of the last Update that found a handover.
 	peer func(netip.Addr) Peer

@@ -35,6 +35,8 @@ type fakeNode struct {
 	answers   []uint32
 	probes    int
 	resets    []Reset
+	// forgetsAt is when conntrack forgets the passed connections, because their clients are quiet. It is optional.
+	forgetsAt time.Time
 	// silentSince is when the old holder's speaker has stopped responding, or zero.
 	silentSince time.Time
 	// loses says whether a probe or its answer is lost. It is optional.
@@ -91,8 +93,22 @@ func (n *fakeNode) AnsweredProbes() (numbers []uint32, err error) {
 }
 
 func (n *fakeNode) Passed() (passed []model.Connection, err error) {
-	n.locked(func() { passed = n.passed })
+	n.locked(func() {
+		if n.forgetsAt.IsZero() || time.Now().Before(n.forgetsAt) {
+			passed = n.passed
+		}
+	})
 	return passed, nil
+}
+
+func (n *fakeNode) ProlongPassed(timeout time.Duration) (map[netip.Addr]bool, error) {
+	passed, err := n.Passed()
+	n.locked(func() {
+		if time.Now().Before(n.forgetsAt) {
+			n.forgetsAt = time.Now().Add(timeout)
+		}
+	})
+	return model.SetOf(model.Map(passed, func(c model.Connection) netip.Addr { return c.To.Addr() })), err
 }
 
 func (n *fakeNode) RecentlyPassed() ([]model.Connection, error) { return n.Passed() }
@@ -478,8 +494,9 @@ func TestAHandoverWithoutADeadlineEndsWithItsLastPassedConnection(t *testing.T) 
 		view.Peer = func(netip.Addr) Peer {
 			return Peer{Node: "old", Alive: true, OnLink: true, Report: model.HandoverReport{Keeping: []model.KeptVIP{{VIP: vip}}}}
 		}
+		n.locked(func() { n.forgetsAt = time.Now().Add(5 * time.Minute) })
 		n.Update(view)
-		n.after(2*model.HandoverPeriod + time.Minute)
+		n.after(4*model.HandoverPeriod + time.Minute)
 		if report := n.Report(); len(report.Passing) != 1 {
 			t.Fatalf("with a connection the report is %+v", report)
 		}
