@@ -57,9 +57,9 @@
 //	bypassed    serving      that is no longer so
 //	any above   listing      the deadline has passed, a handover without one passes no connection after five minutes,
 //	                         or after a transfer the old holder has lost its carrier or stopped before it reported any
-//	serving     listing      the path works for no client or keeps losing packets, there are too many clients, the kernel has
-//	                         been unreadable for 2 s, the old holder's heartbeat has lacked the VIP for 10 s, or its speaker
-//	                         has been away for 48 s
+//	serving     listing      the path works for no client, it keeps losing packets after a failover, there are too many
+//	                         clients, the kernel has been unreadable for 2 s, the old holder's heartbeat has lacked the VIP
+//	                         for 10 s, or its speaker has been away for 48 s
 //	listing     resetting    the clients are listed, within a tick
 //	resetting   (removed)    after 8 s, or at once if there were no clients
 //	any         (removed)    this node no longer has the VIP, and no third node passes it the connections

@@ -10,13 +10,15 @@ import (
 )
 
 // onLossyPath runs a test with clients that are proven before the path begins to lose a share of the round trips.
-func onLossyPath(t *testing.T, share func(elapsed time.Duration) float64, test func(t *testing.T, n *fakeNode, clients int)) {
+func onLossyPath(t *testing.T, isFailover bool, share func(elapsed time.Duration) float64, test func(t *testing.T, n *fakeNode, clients int)) {
 	for _, clients := range []int{1, 2000} {
 		t.Run(fmt.Sprint(clients, " clients"), func(t *testing.T) {
 			for seed := range seeds.Each(t, 1) {
 				runOnNode(t, func(t *testing.T, n *fakeNode) {
 					n.pass(vip, false, addresses("10.0.0.1", clients)...)
-					n.Update(holding(vip))
+					view := holding(vip)
+					view.Arrivals[0].IsFailover = isFailover
+					n.Update(view)
 					n.after(time.Second)
 
 					random, start := rand.New(rand.NewPCG(seed, 0)), time.Now()
@@ -38,7 +40,7 @@ func TestAHandoverOutlastsASlightLossAndShortOutages(t *testing.T) {
 		}
 		return 0.1
 	}
-	onLossyPath(t, share, func(t *testing.T, n *fakeNode, _ int) {
+	onLossyPath(t, true, share, func(t *testing.T, n *fakeNode, _ int) {
 		n.after(4 * time.Minute)
 		n.expectResets(t)
 		if refused := n.State().Passing[0].Refused; len(refused) > 0 {
@@ -53,8 +55,15 @@ func TestAHandoverOutlastsASlightLossAndShortOutages(t *testing.T) {
 	})
 }
 
+func TestAPlannedMoveOutlastsACongestion(t *testing.T) {
+	onLossyPath(t, false, func(time.Duration) float64 { return 0.44 }, func(t *testing.T, n *fakeNode, _ int) {
+		n.after(20 * time.Second)
+		n.expectResets(t)
+	})
+}
+
 func TestAHeavyLossEndsAHandover(t *testing.T) {
-	onLossyPath(t, func(time.Duration) float64 { return 0.44 }, func(t *testing.T, n *fakeNode, clients int) {
+	onLossyPath(t, true, func(time.Duration) float64 { return 0.44 }, func(t *testing.T, n *fakeNode, clients int) {
 		start := time.Now()
 		for len(n.State().Passing) > 0 && !n.State().Passing[0].Ending && time.Since(start) < 30*time.Second {
 			n.after(tickEvery)

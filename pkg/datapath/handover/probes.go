@@ -151,7 +151,8 @@ func (t *Tracker) nextProbes(unproven []model.PassedClient, answered map[uint32]
 			if hasLostPath := p.judge(answered, p.absence.IsSilent()); hasLostPath || t.failedReads >= maxMisses {
 				p.enter(listing, NoAnswer, now)
 			}
-			if lossy[p.To] {
+			// After a planned move, the loss is more likely a passing congestion than a fault of the old holder.
+			if lossy[p.To] && p.origin != afterTransfer {
 				p.enter(listing, Lossy, now)
 			}
 
