@@ -94,7 +94,7 @@ func (m *moves) planHandovers(ctx context.Context, p *pass) {
 	speakers := p.status.Peers // the functions below must not keep the whole pass alive
 	nodeByAddress := sync.OnceValue(func() map[netip.Addr]string { return nodesByAddress(speakers) })
 	view := handover.View{
-		VIPs: state.VIPs, Bindings: state.Bindings, LacksAPI: p.status.LacksAPI, IsCordoned: m.isCordoned(),
+		VIPs: state.VIPs, Bindings: state.Bindings, LacksAPI: p.status.LacksAPI, IsCordoned: m.isCordoned() || m.isExcluded(),
 		Holder: func(vip netip.Addr) string { return m.config.Elector.ActingHolder(viprequest.VIPName(vip)).Node },
 		Peer: model.Memoize(func(addr netip.Addr) handover.Peer {
 			return handoverPeer(speakers.Find(nodeByAddress()[addr]), addr)

@@ -1,7 +1,10 @@
 package speaker
 
 import (
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
 	"github.com/fairlead/fairlead/pkg/election/leasefmt"
+	"github.com/fairlead/fairlead/pkg/plan/candidate"
 	"github.com/fairlead/fairlead/pkg/plan/nodeinfo"
 )
 
@@ -52,6 +55,12 @@ func (m *moves) countRebootBlockers(p *pass) {
 func (m *moves) isCordoned() bool {
 	i, found := nodeinfo.Find(m.view.nodes.all, m.config.Node)
 	return found && m.view.nodes.all[i].CordonOrMaintenanceReason().Found()
+}
+
+// isExcluded reports whether this node has the label with which Kubernetes takes a node out of all load balancers.
+func (m *moves) isExcluded() bool {
+	node := m.view.peers.Node(m.config.Node)
+	return node != nil && metav1.HasLabel(node.ObjectMeta, candidate.LabelExcludeFromLoadBalancers)
 }
 
 // published returns the blockers for the heartbeat. A node in service publishes them only while it reports handovers,

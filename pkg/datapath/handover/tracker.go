@@ -87,7 +87,7 @@ type View struct {
 	Holder func(vip netip.Addr) string
 	// LacksAPI is true if the heartbeats of other nodes may be out of date.
 	LacksAPI bool
-	// IsCordoned is true if this node is cordoned or in maintenance.
+	// IsCordoned is true if this node is cordoned, in maintenance, or excluded from load balancers.
 	IsCordoned bool
 }
 
