@@ -87,8 +87,8 @@ func (s *applyStep) queueUnsortedServices() {
 			delete(order.dueAt, c.frontend)
 			continue
 		}
-		staysSorted := isKnown && (len(c.have) == 0 || (needsSortedBackends(before.Find(addr), c.have[0]) && !c.addsBackend()))
-		if !staysSorted {
+		staysSorted := len(c.have) == 0 || (needsSortedBackends(before.Find(addr), c.have[0]) && !c.addsBackend())
+		if !isKnown || !staysSorted {
 			order.dueAt[c.frontend] = order.sortedAt[c.frontend].Add(sortPause)
 		}
 	}
