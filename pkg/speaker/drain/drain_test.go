@@ -180,6 +180,8 @@ func (failing) VirtualService(model.Frontend) (model.VirtualService, bool, error
 func (failing) Connections(model.Frontend) (map[netip.AddrPort]int, error)     { return nil, errRead }
 func (failing) OpenConnections(model.Frontend) (map[netip.AddrPort]int, error) { return nil, errRead }
 func (failing) Apply([]ipvs.Change) (int, error)                               { return 0, errRead }
+func (failing) ApplyAtOnce([]ipvs.Change) error                                { return errRead }
+func (failing) BackendsAsAdded(model.Frontend) ([]model.Backend, error)        { return nil, errRead }
 
 func TestUnreadableIPVSTableEndsNoDrain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
