@@ -109,7 +109,6 @@ nav:
           - reference/failover-limits.md
           - reference/move-limits.md
           - performance.md
-          - reference/conformance.md
       - reference/glossary.md
   - Develop:
       - design.md
