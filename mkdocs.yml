@@ -107,7 +107,6 @@ nav:
       - Limits and measurements:
           - reference/limits.md
           - reference/failover-limits.md
-          - reference/move-limits.md
           - performance.md
       - reference/glossary.md
   - Develop:
@@ -115,4 +114,5 @@ nav:
       - develop/decisions.md
       - develop/datapath.md
       - develop/election.md
+      - develop/moves.md
       - develop/benchmarks.md

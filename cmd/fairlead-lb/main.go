@@ -79,7 +79,7 @@ only by BGP cannot be moved.
 
 Open connections to servers on this host break. Connections to other backends
 usually survive with the default scheduler, mh. For the exceptions, see
-docs/reference/move-limits.md.`)
+docs/tasks/standalone.md#limits.`)
 
 const moveExample = `  # Move a VIP to host lb2, and check the result
   fairlead-lb move 192.0.2.10 lb2

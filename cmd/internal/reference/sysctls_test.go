@@ -36,7 +36,7 @@ If a new interface needs them, set ~accept_ra=2~ on it.
 ## expire_nodest_conn
 
 The value of ~net.ipv4.vs.expire_nodest_conn~ is normally 0. It is 1 for 10 s after a start or the removal of a backend, during some drains and node failures,
-and while another program uses IPVS. Even then it is 0 for a moment while Fairlead [sorts backends](move-limits.md#the-order-of-backends).
+and while another program uses IPVS. Even then it is 0 for a moment while Fairlead [sorts backends](../develop/moves.md#the-order-of-backends).
 
 ## Restore the original values
 
