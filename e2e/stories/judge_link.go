@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// The bounds of docs/reference/failover-limits.md for two holders. With one cause the old holder stops its gratuitous ARP after 3 s,
+// The bounds of docs/develop/election.md for two holders. With one cause the old holder stops its gratuitous ARP after 3 s,
 // and serves for 4 s more. The longest bound is for a speaker that is gone, and for holders without peer keepalives.
 const overlapAlone, overlapMost = 7 * second, 33 * second
 

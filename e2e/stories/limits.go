@@ -3,7 +3,7 @@ package stories
 import "slices"
 
 // knownLimit is an exception from the promise that a client is served. Its name begins an entry of the list in
-// docs/reference/failover-limits.md.
+// docs/develop/election.md#overlapping-failures.
 type knownLimit struct {
 	name    string
 	applies func(s serviceView, t *frontendState) bool
@@ -178,8 +178,9 @@ func isFailureUndetectable(s serviceView, t *frontendState) bool {
 // heartbeatLifetime is how long the heartbeat of a speaker without a VIP on the LAN counts.
 const heartbeatLifetime = 33 * second
 
-// missingReportsLimit is the exception from the promise that the commands tell the truth.
-var missingReportsLimit = knownLimit{"Diagnostics depend on the speakers' reports", func(s serviceView, _ *frontendState) bool {
+// missingReportsLimit is the exception from the promise that the commands tell the truth. Its name is a heading of
+// docs/troubleshooting.md.
+var missingReportsLimit = knownLimit{"When `status` can be wrong", func(s serviceView, _ *frontendState) bool {
 	writes := func(node string) bool {
 		return s.faults.Speaker(node) == "" && s.faults.HasKubelet(node) && !s.isSpeakerUnsynced(node)
 	}

@@ -68,11 +68,16 @@ func TestTheJudgeImportsNothingOfFairlead(t *testing.T) {
 }
 
 func TestTheManualHasEachException(t *testing.T) {
-	page, err := os.ReadFile("../../docs/reference/failover-limits.md")
-	for _, l := range append([]knownLimit{missingReportsLimit}, limits...) {
+	page, err := os.ReadFile("../../docs/develop/election.md")
+	for _, l := range limits {
 		if !strings.Contains(string(page), "**"+l.name+".**") {
-			t.Errorf("failover-limits.md lacks %q: %v", l.name, err)
+			t.Errorf("election.md lacks %q: %v", l.name, err)
 		}
+	}
+
+	page, err = os.ReadFile("../../docs/troubleshooting.md")
+	if !strings.Contains(string(page), "\n## "+missingReportsLimit.name+"\n") {
+		t.Errorf("troubleshooting.md lacks %q: %v", missingReportsLimit.name, err)
 	}
 }
 
