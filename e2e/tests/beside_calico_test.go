@@ -386,7 +386,7 @@ func (c *calicoSite) wantBootHarmless(t *testing.T) {
 		t.Errorf("during the boot: %v\n%+v", err, summaries)
 	}
 
-	// The probe has ended, because Transparent loses a few datagrams when a node gets its first pod (docs/reference/limits.md).
+	// The probe has ended, because Transparent loses a few datagrams when a node gets its first pod (docs/develop/datapath.md).
 	must(t, c.SetPodReady(t.Context(), sitePod("n1"), true))
 	wantServed(t, c.Scenario, "far", servedBy{scenario.URL(c.vips[bgpService][0], 80): c.podsBehind(bgpService, "n1")})
 	c.gatherOn(t, "n1")
