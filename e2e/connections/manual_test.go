@@ -12,11 +12,11 @@ import (
 	"github.com/fairlead/fairlead/e2e/lab/traffic"
 )
 
-// This file compares the manual's table of open connections with the exceptions that the operations allow. It needs no lab.
+// This file compares the manual's tables of open connections with the exceptions that the operations allow. It needs no lab.
 
 const tablePage = "../../docs/operate/planned-moves.md"
 
-// A cell of the manual's table begins with one of these promises.
+// A cell of the manual's tables begins with one of these promises.
 const (
 	allContinue = "continue"
 	someBreak   = "some break"
@@ -26,14 +26,24 @@ const (
 // promises are in order, from the strongest to the weakest.
 var promises = []string{allContinue, someBreak, allBreak}
 
-// unplayedMark ends each cell that no operation plays.
-const unplayedMark = "†"
-
 // The columns that not every operation plays.
 const (
 	localColumn = "`Local`"
 	dsrColumn   = "`Direct`, `Tunnel`"
 )
+
+var allColumns = []string{"`Masquerade`", "`Transparent`", localColumn, dsrColumn, "`ServiceProxy`", "PROXY protocol"}
+
+// unplayedCells lists, for each event, the columns that no operation plays. Nothing checks what these cells promise.
+var unplayedCells = map[string][]string{
+	"The holder is drained":                            allColumns,
+	"A pod terminates in a rollout":                    {localColumn, dsrColumn},
+	"The holder shuts down or loses power":             allColumns,
+	"An announcer gets the maintenance label":          allColumns,
+	"An announcer's only pod terminates in a rollout":  {dsrColumn},
+	"A node gets its first pod, or its last pod exits": {dsrColumn},
+	"An announcer shuts down or loses power":           allColumns,
+}
 
 // playedEvent is a row of the manual's table, and the step of an operation that plays it.
 type playedEvent struct {
@@ -130,26 +140,32 @@ type tableCell struct{ event, column, text string }
 
 var markup = regexp.MustCompile(`\]\([^)]*\)|\[|\*\*`)
 
-// cellsOf returns the cells of the table whose first column is "event". It skips the rows that are only a heading.
+// cellsOf returns the cells of all tables whose first column is "event".
 func cellsOf(page string) (cells []tableCell) {
-	_, table, _ := strings.Cut(markup.ReplaceAllString(page, ""), "\n| event |")
-	table, _, _ = strings.Cut(table, "\n\n")
 	split := func(line string) []string { return strings.Split(strings.Trim(line, "|- "), " | ") }
-	lines := strings.Split(table, "\n")
-	columns := split(lines[0])
-	for _, line := range lines[1:] {
-		texts := split(line)
-		for i, text := range texts[1:] {
-			cells = append(cells, tableCell{event: texts[0], column: columns[i], text: text})
+	for _, table := range strings.Split(markup.ReplaceAllString(page, ""), "\n| event |")[1:] {
+		table, _, _ = strings.Cut(table, "\n\n")
+		lines := strings.Split(table, "\n")
+		columns := split(lines[0])
+		for _, line := range lines[1:] {
+			texts := split(line)
+			for i, text := range texts[1:] {
+				cells = append(cells, tableCell{event: texts[0], column: columns[i], text: text})
+			}
 		}
 	}
 	return cells
 }
 
-// compareTable describes each difference between the manual's table and what the operations enforce.
-func compareTable(page string, events []playedEvent) (problems []string) {
+// compareTable describes each difference between the manual's tables and what the operations enforce.
+func compareTable(page string, events []playedEvent, unplayed map[string][]string) (problems []string) {
 	type place struct{ event, column string }
 	enforced := map[place][]string{}
+	for event, columns := range unplayed {
+		for _, column := range columns {
+			enforced[place{event, column}] = nil // the cell must exist
+		}
+	}
 	for _, e := range events {
 		for _, m := range e.modes {
 			if column := m.column(); column != "" && !slices.Contains(e.untouched, column) {
@@ -161,7 +177,8 @@ func compareTable(page string, events []playedEvent) (problems []string) {
 
 	for _, cell := range cellsOf(page) {
 		at := place{cell.event, cell.column}
-		if problem := cell.compare(enforced[at]); problem != "" {
+		isListed := slices.Contains(unplayed[cell.event], cell.column)
+		if problem := cell.compare(enforced[at], isListed); problem != "" {
 			problems = append(problems, fmt.Sprintf("%q with %s says %q, but %s", cell.event, cell.column, cell.text, problem))
 		}
 		delete(enforced, at)
@@ -173,16 +190,15 @@ func compareTable(page string, events []playedEvent) (problems []string) {
 }
 
 // compare says how a cell differs from the promises that are enforced for the modes of its column, or returns "".
-func (c tableCell) compare(enforced []string) string {
+func (c tableCell) compare(enforced []string, isListedAsUnplayed bool) string {
 	i := slices.IndexFunc(promises, func(promise string) bool { return strings.HasPrefix(c.text, promise) })
-	isMarked := strings.HasSuffix(c.text, unplayedMark)
 	switch {
 	case i < 0:
 		return fmt.Sprintf("must begin with one of %q", promises)
-	case len(enforced) == 0 && !isMarked:
-		return "no operation plays it. Mark it with " + unplayedMark
-	case len(enforced) > 0 && isMarked:
-		return "an operation plays it. Remove the " + unplayedMark
+	case len(enforced) == 0 && !isListedAsUnplayed:
+		return "no operation plays it. Add it to unplayedCells"
+	case len(enforced) > 0 && isListedAsUnplayed:
+		return "an operation plays it. Remove it from unplayedCells"
 	}
 	for _, promise := range enforced {
 		if promise != promises[i] {
@@ -202,7 +218,7 @@ func readFile(t *testing.T, path string) string {
 }
 
 func TestTheManualsTablePromisesWhatTheLabEnforces(t *testing.T) {
-	for _, problem := range compareTable(readFile(t, tablePage), playedEvents) {
+	for _, problem := range compareTable(readFile(t, tablePage), playedEvents, unplayedCells) {
 		t.Errorf("%s: %s", filepath.Base(tablePage), problem)
 	}
 	operations := readFile(t, "layer2_test.go") + readFile(t, "pause_test.go") + readFile(t, "bgp_test.go") + readFile(t, "operations_test.go")
@@ -218,21 +234,26 @@ func TestAWrongCellOfTheManualIsFound(t *testing.T) {
 		event: "A move", modes: []mode{{forwarding: transparent}},
 		exceptions: []exception{{rows: isTransparent, kinds: []traffic.Kind{traffic.Reset}, servers: []string{"web-1"}}},
 	}}
-	compare := func(row string) []string {
-		return compareTable("\n| event | `Transparent` | `Local` |\n|---|---|---|\n"+row+"\n\n", events)
+	const first, second = "\n| event | `Transparent` |\n|---|---|\n", "\n\n| event | `Local` |\n|---|---|\n"
+	const correct = first + "| A [move](x.md) | some break |" + second + "| A move | **break** |\n"
+	unplayed := map[string][]string{"A move": {localColumn}}
+	if problems := compareTable(correct, events, unplayed); len(problems) > 0 {
+		t.Errorf("correct tables have the problems %q", problems)
 	}
-	if problems := compare("| A [move](x.md) | some break | **break** † |"); len(problems) > 0 {
-		t.Errorf("a correct table has the problems %q", problems)
-	}
-	for name, row := range map[string]string{
-		"a stronger promise":        "| A move | continue | break † |",
-		"a weaker promise":          "| A move | break | break † |",
-		"an unknown promise":        "| A move | some break | survive † |",
-		"a played cell with a mark": "| A move | some break † | break † |",
-		"an unplayed cell without":  "| A move | some break | break |",
-		"a missing row":             "| A drain | continue † | break † |",
+
+	for name, c := range map[string]struct {
+		page     string
+		unplayed map[string][]string
+	}{
+		"a stronger promise":           {strings.Replace(correct, "some break", "continue", 1), unplayed},
+		"a weaker promise":             {strings.Replace(correct, "some break", "break", 1), unplayed},
+		"an unknown promise":           {strings.Replace(correct, "**break**", "survive", 1), unplayed},
+		"a played cell in the list":    {correct, map[string][]string{"A move": {localColumn, "`Transparent`"}}},
+		"an unplayed cell not in it":   {correct, nil},
+		"a missing played cell":        {second + "| A move | break |\n", unplayed},
+		"a missing cell from the list": {first + "| A move | some break |\n", unplayed},
 	} {
-		if problems := compare(row); len(problems) != 1 {
+		if problems := compareTable(c.page, events, c.unplayed); len(problems) != 1 {
 			t.Errorf("%s causes the problems %q, want one", name, problems)
 		}
 	}
