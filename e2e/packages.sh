@@ -9,7 +9,7 @@ want=()
 for set in "$@"; do
   case $set in
     lab) want+=(iproute2 iptables nftables ipset conntrack kmod procps curl ca-certificates) ;;
-    tests) want+=(iputils-ping openssl tcpdump python3 debian-archive-keyring) ;;
+    tests) want+=(iputils-ping jq openssl tcpdump python3 debian-archive-keyring) ;;
     kernel) want+=(flex bison bc libelf-dev libssl-dev gcc make xz-utils python3 debian-archive-keyring) ;;
     keyring) want+=(debian-archive-keyring) ;;
     plugin) want+=(ethtool) ;;
