@@ -80,7 +80,7 @@ func (a Answer) sourceIPLines() []string {
 	}
 
 	if a.Inactive > 0 {
-		lines = append(lines, "nodes whose speaker is on standby are not listed, and will use their own corresponding addresses when they "+
+		lines = append(lines, "nodes whose speaker is inactive are not listed, and will use their own corresponding addresses when they "+
 			"become active")
 	}
 	return lines

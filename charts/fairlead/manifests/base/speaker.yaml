@@ -89,7 +89,7 @@ spec:
           ports:
             - name: metrics
               containerPort: 7473
-            # Signs of life between speakers.
+            # Keepalives and tunnel probes between speakers.
             - name: neighbours
               containerPort: 7475
               protocol: UDP
