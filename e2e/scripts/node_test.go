@@ -147,6 +147,8 @@ type kernel struct {
 	// tableDeleted says that another program has deleted the table, and no speaker has restored it.
 	tableDeleted       atomic.Bool
 	flushedPodsPrinted int
+	// ipvsWrites counts since the last printBinding, and ipvsWritesAtBinding is its value when a VIP was last bound.
+	ipvsWrites, ipvsWritesAtBinding atomic.Int64
 
 	connections *connectionTable
 	handovers   *handoverSets
@@ -171,7 +173,7 @@ func (k *kernel) syncWithNode(n *node) {
 	k.addresses.SetOwn(slices.Concat(n.addresses, n.dataAddresses(), n.unlistedAddresses, model.Map(n.podNetworks, netip.Prefix.Addr))...)
 	k.addresses.SetInterfaces(n.links()...)
 	k.ipvs.RemoveSchedulers(n.missingModules...)
-	k.ipvs.FailOn(nil)
+	k.ipvs.FailOn(func(ipvs.Change) error { k.ipvsWrites.Add(1); return nil })
 	if n.ipvsRefuses {
 		k.ipvs.FailOn(func(ipvs.Change) error { return errors.New("cannot allocate memory") })
 	}
@@ -251,6 +253,7 @@ func (t expiringAddresses) Bind(bindings []model.Binding, lifetime time.Duration
 		return nil
 	}
 	defer t.prolong(bindings, 0)
+	t.kernel.ipvsWritesAtBinding.Store(t.kernel.ipvsWrites.Load())
 	return t.Fake.Bind(bindings, lifetime)
 }
 

@@ -13,7 +13,7 @@ import (
 // in case the node has only paused, and resets them if the node does not return. It applies where the new holder
 // chooses the backend of an established connection again, as with Transparent and DSR.
 
-// FailedHolder is the node from which a VIP has failed over within the last ArrivalPeriod.
+// FailedHolder is the node from which a VIP has failed over within the last ArrivalPeriod, or is about to.
 type FailedHolder struct {
 	Node string
 	// IsSilent is true if the node's backends get no new connections, even if the node does not count as dead yet.
@@ -31,6 +31,13 @@ func (f *frontendPlan) backendsOn(node string) map[netip.AddrPort]bool {
 		}
 	}
 	return found
+}
+
+// mayWaitForFailedHolder reports whether established connections may go to the backends of a failed holder. A standby can
+// prepare that only in a service that gets no packets before the takeover. With DSR, its own clients use the same service.
+func (f *frontendPlan) mayWaitForFailedHolder(s *vipSnapshot, vipName string) bool {
+	isUnused := f.transparentMode != nil && !f.routedByBGP
+	return s.failedHolder(vipName).Node != "" && (s.Held[vipName] || isUnused)
 }
 
 // keepBackendsOfFailedHolder gives the holder's backends their weight in the service for established connections, and

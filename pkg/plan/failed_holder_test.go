@@ -54,6 +54,10 @@ func TestTheBackendsOfAFailedHolder(t *testing.T) {
 		dead(s)
 		s.KeepsSYNService = func(model.Frontend) bool { return true }
 	}
+	deadOnStandby := func(s *Snapshot) {
+		dead(s)
+		s.Held, s.Arriving = nil, nil
+	}
 	for name, test := range map[string]struct {
 		forwarding v1alpha1.Forwarding
 		holder     FailedHolder
@@ -79,6 +83,12 @@ func TestTheBackendsOfAFailedHolder(t *testing.T) {
 			deadAndDiverted(s)
 			s.VIPs[0].Spec.Frontends[0].Scheduler = "sh"
 		}, "plain [0 1], SYNs [0 1]"},
+		"a standby prepares the takeover": {transparent, FailedHolder{}, deadOnStandby, "plain [0 1], outside [1 1], SYNs [0 1], diverted"},
+		"a standby's pods avoid the node": {direct, FailedHolder{}, deadOnStandby, "plain [0 1]"},
+		"routers send to a standby": {transparent, FailedHolder{}, func(s *Snapshot) {
+			s.Routed = s.Held
+			deadOnStandby(s)
+		}, "plain [0 1], outside [0 1]"},
 		"no other backend works": {transparent, silent, func(s *Snapshot) { s.DeadNodes = map[string]string{"n3": "n3"} },
 			"plain [1 0], outside [1 0]"},
 	} {

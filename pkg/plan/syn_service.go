@@ -60,7 +60,7 @@ func (f *frontendPlan) planSYNService(s *vipSnapshot, vipName string) {
 		moved.Backends = f.withWeightForTerminatingPods(s, vipName, moved.Backends)
 	}
 	holder := s.failedHolder(vipName)
-	mayWait := holder.Node != "" && moved.Scheduler.Name == model.Maglev.Name
+	mayWait := f.mayWaitForFailedHolder(s, vipName) && moved.Scheduler.Name == model.Maglev.Name
 	if mayWait && (exists || !holder.IsOverdue) {
 		f.keepBackendsOfFailedHolder(holder, moved, &syns)
 	}

@@ -28,6 +28,8 @@ type failover struct {
 	endsAt time.Time
 	// waits is false if the VIP exceeds maxBackendsToAwait, or if this speaker has inherited the failover.
 	waits bool
+	// isExpected is true on a standby that has found the holder dead. Only Node and endsAt are set then.
+	isExpected bool
 }
 
 func newFailover(a handover.Absence, now time.Time) failover {
@@ -50,26 +52,50 @@ func (b *backendBudget) admit(r *vipStateRow) bool {
 // followArrivals tells the planner which VIPs have recently arrived, and from which failed holders. It fills the column `failover`.
 func (m *moves) followArrivals(p *pass) {
 	m.arrivedVIPs, m.failedHolders = map[string]bool{}, map[string]plan.FailedHolder{}
-	var awaited backendBudget
+	var awaited, expected backendBudget
 	for was, r := range m.table.oldAndNewRows() {
 		if r.move.isArriving(p.now) {
 			m.arrivedVIPs[r.vip.Name] = true
 		}
 
+		takesOver := vipStateChange{was, r}.takesOver()
 		switch {
 		case !r.heldByThisNode:
-			r.failover = failover{}
+			m.expectFailover(p, r, &expected)
+			continue
 		case was == noRow:
 			r.failover = m.inheritedFailover(r, p.now)
-		case vipStateChange{was, r}.takesOver() && m.awaitsBackendsOfOldHolder(r):
+		case takesOver && m.awaitsBackendsOfOldHolder(r):
 			r.failover = newFailover(r.move.absence, p.now)
 			r.failover.waits = awaited.admit(r)
-		case !p.now.Before(r.failover.endsAt):
+		case takesOver || !p.now.Before(r.failover.endsAt):
 			r.failover = failover{}
 		}
 		if r.failover.Node != "" {
-			m.followFailedHolder(p, r, was.failover.Node == "")
+			m.followFailedHolder(p, r, takesOver)
 		}
+	}
+}
+
+// expectFailover lets a standby prepare its IPVS services if the holder counts as dead before the failover timeout has passed.
+// The takeover would otherwise have to restore the backends' weights and add the SYN services before it binds the VIP.
+func (m *moves) expectFailover(p *pass, r *vipStateRow, budget *backendBudget) {
+	f := &r.failover
+	if !f.isExpected || !p.now.Before(f.endsAt) {
+		*f = failover{}
+	}
+
+	if len(p.newlyDeadNodes) > 0 && schedulesMovedConnections(r.vip) {
+		holder := p.status.Peers.Find(m.config.Elector.ActingHolder(r.vip.Name).Node)
+		isEarly := holder.Heard && holder.AwayFor < m.config.FailoverTimeout && !holder.Info().ShuttingDown
+		if slices.Contains(p.newlyDeadNodes, holder.Node) && isEarly && budget.admit(r) {
+			*f = failover{Node: holder.Node, endsAt: p.now.Add(m.config.FailoverTimeout), isExpected: true}
+		}
+	}
+
+	if f.isExpected {
+		m.failedHolders[r.vip.Name] = plan.FailedHolder{Node: f.Node}
+		p.requeueAfter(f.endsAt.Sub(p.now))
 	}
 }
 

@@ -115,7 +115,12 @@ func (v *view) updateNodeWatch(ctx context.Context, p *pass, isBackend func() bo
 
 // updatePeers updates what this speaker knows about the other speakers, and its own role among them.
 func (v *view) updatePeers(p *pass, pings *nodeping.Result) {
+	before := v.peers
 	v.peers = v.buildPeerTable(p.status, pings)
+	if before != nil {
+		p.newlyDeadNodes = slices.DeleteFunc(slices.Clone(v.peers.Dead()), func(node string) bool { return before.Find(node).Dead() })
+	}
+
 	role := electionRoleOf(p.status, v.peers)
 	v.table.allRowsDirty = v.table.allRowsDirty || v.role != role
 	v.role = role
