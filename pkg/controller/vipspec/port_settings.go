@@ -92,9 +92,14 @@ func UsesServiceEndpoints(frontend v1alpha1.Frontend, pool *v1alpha1.VIPPool) bo
 //   - The pool uses BGP.
 //   - The backends are pods.
 //   - The IPVS scheduler is mh (Maglev hashing) or unset.
+//   - The frontend does not need IPVS persistence (see affinity.go).
 //
 // The reason is that with Transparent, a connection survives when an ECMP router sends it to another node.
 func defaultForwardingMode(frontend v1alpha1.Frontend, pool *v1alpha1.VIPPool) v1alpha1.Forwarding {
+	if needsPersistence(&frontend) {
+		return ""
+	}
+
 	toPods := frontend.Backends == nil || frontend.Backends.Kind == v1alpha1.BackendPods
 	usesMaglev := frontend.Scheduler == "" || frontend.Scheduler == "mh"
 	if slices.Contains(pool.Spec.Announce, v1alpha1.AnnounceBGP) && toPods && usesMaglev {

@@ -101,6 +101,7 @@ func Desired(c Contribution, vip *v1alpha1.VIP, pool *v1alpha1.VIPPool, cluster 
 	spec.Frontends = frontends
 	warnings = append(warnings, b.chooseBalancer(&spec, hasPortConflict)...)
 	viprequest.SortFrontends(spec.Frontends)
+	limitAnnouncersForAffinity(&spec)
 
 	spec.Owners = c.addOwner(spec.Owners)
 	return spec, warnings
