@@ -204,11 +204,12 @@ type vipChanges struct {
 	addr         netip.Addr
 	changes      []serviceChange
 	isTakeover   bool // true if this node is taking over the VIP and has not bound it yet
+	hasClients   bool // true if this node holds the VIP, or serves it for BGP
 	backendCount int
 }
 
 // groupByVIP groups changes by VIP, and sorts the groups in the order in which to apply them: least IPVS time used
-// first, then takeovers, then fewest backends.
+// first, then by sortPriority, then fewest backends.
 func (s *applyStep) groupByVIP(changes []serviceChange, have []model.Binding) (out []vipChanges) {
 	if now := time.Now(); s.timeSpentByVIP == nil || now.Sub(s.windowStart) >= usageWindow {
 		s.timeSpentByVIP = map[netip.Addr]time.Duration{}
@@ -216,12 +217,12 @@ func (s *applyStep) groupByVIP(changes []serviceChange, have []model.Binding) (o
 		s.unfinishedFrontends = map[model.Frontend]bool{}
 	}
 
-	takeovers := s.vipsToTakeOver(have)
+	takeovers, routed := s.vipsToTakeOver(have), model.SetOf(s.want.Routed)
 	for _, change := range changes {
 		if last := len(out) - 1; last < 0 || out[last].addr != change.frontend.Addr {
-			out = append(out, vipChanges{
-				addr: change.frontend.Addr, isTakeover: takeovers[change.frontend.Addr],
-			})
+			addr := change.frontend.Addr
+			hasClients := routed[addr] || model.Binds(s.want.Bindings, addr)
+			out = append(out, vipChanges{addr: addr, isTakeover: takeovers[addr], hasClients: hasClients})
 		}
 		next := &out[len(out)-1]
 		next.changes = append(next.changes, change)
@@ -237,12 +238,15 @@ func (s *applyStep) groupByVIP(changes []serviceChange, have []model.Binding) (o
 	return out
 }
 
-// sortPriority returns the sort key that puts VIPs that this node is taking over (0) before other VIPs (1).
+// sortPriority returns the sort key that puts takeovers first, and the VIPs for which this node is only a standby last.
 func (c vipChanges) sortPriority() int {
-	if c.isTakeover {
+	switch {
+	case c.isTakeover:
 		return 0
+	case c.hasClients:
+		return 1
 	}
-	return 1
+	return 2
 }
 
 func anyAddress(netip.Addr) bool { return true }

@@ -93,6 +93,31 @@ func TestBudgetDoesNotSplitANewServiceWithSixtyBackends(t *testing.T) {
 	})
 }
 
+func TestAHeldVIPDoesNotWaitForTheVIPsOfOtherNodes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, d := slowKernel()
+		want := holderState()
+		want.Bindings = want.Bindings[:1]
+		withPods := func(pods ...string) model.VIPs {
+			services := []model.VirtualService{virtualService(vip4, 80, append(pods, "10.244.9.9:8080")...)}
+			for i := range 200 {
+				services = append(services, virtualService(netip.AddrFrom4([4]byte{10, 0, 0, byte(i)}), 80, pods...))
+			}
+			return model.Serving(services...)
+		}
+		want.VIPs = withPods("10.244.1.1:8080")
+		finish(t, d, want)
+		time.Sleep(usageWindow)
+
+		want.VIPs = withPods("10.244.1.1:8080", "10.244.2.1:8080")
+		outcome := apply(t, d, want)
+		held := want.VIPs.Find(vip4).VirtualServices[0]
+		if has, _, _ := f.IPVS.VirtualService(held.Frontend); !has.Equal(held) || outcome.ReapplyAfter == 0 {
+			t.Errorf("the held VIP has %v, and the next Apply is due after %v; want its new pod, and postponed changes", has, outcome.ReapplyAfter)
+		}
+	})
+}
+
 // A takeover needs no change of IPVS, because standbys have the same services.
 func TestTakeoverDoesNotWaitForALargeVIP(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
