@@ -403,7 +403,8 @@ spec:
               forwarding:
                 description: >-
                   forwarding selects how packets are sent to the backends. If empty, Masquerade is used, and Transparent for pods of a pool with BGP in
-                  announce and the scheduler mh. If IPVS cannot work, an empty value falls back to ServiceProxy, even without allowServiceProxy.
+                  announce and the scheduler mh, except for most Services with sessionAffinity.
+                  If IPVS cannot work, an empty value falls back to ServiceProxy, even without allowServiceProxy.
                   With Transparent, Direct and Tunnel the backends see the client's address, the client gets the answer
                   directly, not through the holder of the VIP, and most connections continue when the VIP moves.
                   Transparent is for pods. Direct and Tunnel need backends that are nodes (the kinds Nodes and
@@ -711,6 +712,7 @@ spec:
                   maxAnnouncers limits the number of nodes that announce a VIP by BGP. They are spread over zones, and
                   another node replaces one that fails, is cordoned or loses its sessions. Without the field all nodes
                   announce. A Service with externalTrafficPolicy Local is announced by all nodes with its pods.
+                  Most other Services with sessionAffinity are announced by one node, unless they or the pool set forwarding.
                 format: int32
                 minimum: 1
                 type: integer

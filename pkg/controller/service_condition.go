@@ -209,7 +209,7 @@ func appendFeatureLimitationNotes(condition *metav1.Condition, contribution vips
 func (c *Controller) appendBalancerNotes(condition *metav1.Condition, contribution vipspec.Contribution, vips []*v1alpha1.VIP) {
 	cluster := *c.nodeNetworkCache.facts()
 	appendToConditionMessage(condition, vipspec.DescribeFallbacks(contribution, vips))
-	appendToConditionMessage(condition, vipspec.DescribeAffinity(contribution, vips))
+	appendToConditionMessage(condition, vipspec.DescribeAffinity(vips))
 
 	for _, vip := range vips {
 		addr, _ := ipam.AddressOf(vip)

@@ -12,33 +12,33 @@ import (
 // may send the connections of one client to several nodes, so with BGP, session affinity needs Masquerade and one announcer.
 // A Service gets both by default. A forwarding mode that somebody has chosen turns that off.
 
-// needsPersistence reports whether a frontend has session affinity that one announcer could keep. With externalTrafficPolicy Local,
-// all nodes with pods announce.
+// needsPersistence reports whether a frontend has session affinity that a limit on the announcers could keep. With
+// externalTrafficPolicy Local or egress, the pods' nodes announce.
 func needsPersistence(f *v1alpha1.Frontend) bool {
-	return f.AffinitySeconds > 0 && vipinfo.HasPodBackends(f) && !vipinfo.HasLocalTrafficPolicy(f)
+	followsPods := vipinfo.HasLocalTrafficPolicy(f) || f.Egress != nil
+	return f.AffinitySeconds > 0 && vipinfo.HasPodBackends(f) && !followsPods
 }
 
-// needsOneAnnouncer reports whether a frontend limits its VIP to one BGP announcer.
-func needsOneAnnouncer(f v1alpha1.Frontend) bool {
-	hasDefaultMode := f.Forwarding == "" || (f.IsDelegated() && f.Fallback != "")
-	return hasDefaultMode && needsPersistence(&f) && !f.NeedsHeader()
-}
-
-// limitAnnouncersForAffinity lets only one node announce a VIP by BGP, if one of its frontends needs that.
-func limitAnnouncersForAffinity(spec *v1alpha1.VIPSpec) {
-	if spec.ByBGP() && slices.ContainsFunc(spec.Frontends, needsOneAnnouncer) {
-		spec.MaxAnnouncers = 1
+// needsOneAnnouncer reports whether session affinity limits a VIP to one BGP announcer. The limit would have no effect with an
+// aggregate route, or beside a Service with externalTrafficPolicy Local.
+func needsOneAnnouncer(spec *v1alpha1.VIPSpec) bool {
+	isLocal := func(f v1alpha1.Frontend) bool { return vipinfo.HasLocalTrafficPolicy(&f) }
+	if !spec.ByBGP() || spec.Aggregate != nil || slices.ContainsFunc(spec.Frontends, isLocal) {
+		return false
 	}
+
+	return slices.ContainsFunc(spec.Frontends, func(f v1alpha1.Frontend) bool {
+		hasDefaultMode := f.Forwarding == "" || (f.IsDelegated() && f.Fallback != "")
+		return hasDefaultMode && needsPersistence(&f) && !f.NeedsHeader()
+	})
 }
 
-// DescribeAffinity returns a note for a Service's condition if session affinity has changed the defaults of BGP, or "".
-func DescribeAffinity(c Contribution, vips []*v1alpha1.VIP) string {
-	for _, vip := range vips {
-		own, _ := c.split(vip.Spec.Frontends)
-		if vip.Spec.ByBGP() && slices.ContainsFunc(own, needsOneAnnouncer) {
-			return "To keep sessionAffinity, only one node announces the address, and forwarding mode Transparent is not used. " +
-				"If the client's IP or several announcers matter more, set the annotation " + viprequest.AnnotationForwarding + " to Transparent"
-		}
+// DescribeAffinity returns a note for the condition of each Service on an address that session affinity limits to one
+// announcer, or "".
+func DescribeAffinity(vips []*v1alpha1.VIP) string {
+	if !slices.ContainsFunc(vips, func(vip *v1alpha1.VIP) bool { return needsOneAnnouncer(&vip.Spec) }) {
+		return ""
 	}
-	return ""
+	return "Fairlead announces the address from only one node, because a Service on it has sessionAffinity. If several announcers or " +
+		"the client's IP matter more, choose a forwarding mode with that Service's annotation " + viprequest.AnnotationForwarding
 }

@@ -92,11 +92,11 @@ func UsesServiceEndpoints(frontend v1alpha1.Frontend, pool *v1alpha1.VIPPool) bo
 //   - The pool uses BGP.
 //   - The backends are pods.
 //   - The IPVS scheduler is mh (Maglev hashing) or unset.
-//   - The frontend does not need IPVS persistence (see affinity.go).
+//   - The frontend does not need IPVS persistence, or the pool's aggregate route rules that out (see affinity.go).
 //
 // The reason is that with Transparent, a connection survives when an ECMP router sends it to another node.
 func defaultForwardingMode(frontend v1alpha1.Frontend, pool *v1alpha1.VIPPool) v1alpha1.Forwarding {
-	if needsPersistence(&frontend) {
+	if needsPersistence(&frontend) && pool.Spec.Aggregate == nil {
 		return ""
 	}
 

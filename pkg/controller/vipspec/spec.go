@@ -101,7 +101,9 @@ func Desired(c Contribution, vip *v1alpha1.VIP, pool *v1alpha1.VIPPool, cluster 
 	spec.Frontends = frontends
 	warnings = append(warnings, b.chooseBalancer(&spec, hasPortConflict)...)
 	viprequest.SortFrontends(spec.Frontends)
-	limitAnnouncersForAffinity(&spec)
+	if needsOneAnnouncer(&spec) {
+		spec.MaxAnnouncers = 1
+	}
 
 	spec.Owners = c.addOwner(spec.Owners)
 	return spec, warnings

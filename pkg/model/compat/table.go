@@ -116,8 +116,8 @@ var Table = []Rule{
 			"see client IPs", "use backends of kind Pods")},
 	{Setting: Affinity, With: Transparent, Unless: Local | NodeBackends, Verdict: Noted,
 		Why: why("forwarding mode Transparent cannot keep sessionAffinity when pods are added or removed. For example, a third pod "+
-			"takes a third of the clients", "if that matters more than the client's IP, set the forwarding mode to Masquerade. With BGP, "+
-			"also set the pool's maxAnnouncers to 1")},
+			"takes a third of the clients", "if that matters more than the client's IP, remove the forwarding mode from "+
+			"the Service and the pool. With BGP, also remove egress and the pool's aggregate")},
 	{Setting: Affinity, With: Masquerade, If: ECMP, Unless: Local | NodeBackends | StaticBackends | ProxyProtocol, Verdict: Noted,
 		Why: why("connections with sessionAffinity are masqueraded, and each node remembers only the clients that it has seen. "+
 			"After pods were added, another node can choose another pod",
