@@ -20,10 +20,9 @@ func needsPersistence(f *v1alpha1.Frontend) bool {
 }
 
 // needsOneAnnouncer reports whether session affinity limits a VIP to one BGP announcer. The limit would have no effect with an
-// aggregate route, or beside a Service with externalTrafficPolicy Local.
+// aggregate route.
 func needsOneAnnouncer(spec *v1alpha1.VIPSpec) bool {
-	isLocal := func(f v1alpha1.Frontend) bool { return vipinfo.HasLocalTrafficPolicy(&f) }
-	if !spec.ByBGP() || spec.Aggregate != nil || slices.ContainsFunc(spec.Frontends, isLocal) {
+	if !spec.ByBGP() || spec.Aggregate != nil {
 		return false
 	}
 
