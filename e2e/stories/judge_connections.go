@@ -112,7 +112,7 @@ func (j *judge) losesConnections(s serviceView, node string) bool {
 		return true
 	}
 	// Off the link, each node misses the announcers, and replaces them. A new node may replace one too.
-	if s.site.BGP() && s.poolSettings["maxAnnouncers"] != "" && (!s.onLink(node) || len(j.members) > j.site.Nodes) {
+	if s.site.BGP() && s.limitsAnnouncers() && (!s.onLink(node) || len(j.members) > j.site.Nodes) {
 		return true
 	}
 	// The router has dropped the routes of all nodes, and their sessions return in any order.

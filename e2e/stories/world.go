@@ -215,6 +215,14 @@ func (s serviceView) usesDSR() bool {
 	return s.hasSetting("forwarding", "forwarding", "Transparent", "Direct", "Tunnel") || s.site.BGP() && s.poolSettings["forwarding"] == ""
 }
 
+// limitsAnnouncers reports whether the VIP has maxAnnouncers, from its pool or as the default for session affinity.
+func (s serviceView) limitsAnnouncers() bool {
+	return s.poolSettings["maxAnnouncers"] != "" || slices.ContainsFunc(s.servicesSharingVIP(), func(o serviceView) bool {
+		isSticky := o.settings["sessionAffinity"] != "" && o.forwarding() == ""
+		return isSticky && !o.isLocal() && !o.hasEgress()
+	})
+}
+
 // servicesSharingVIP returns the Services that may have the same VIP, with the Service itself.
 func (s serviceView) servicesSharingVIP() (all []serviceView) {
 	const key = "fairlead.dev/share-key"
