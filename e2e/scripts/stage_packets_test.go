@@ -209,7 +209,11 @@ func (j *packetTrace) leaveLocalTunnel(n *node, vip *model.VIP, f model.Frontend
 func (n *node) choosesItself(key model.Frontend) bool {
 	server, exists, _ := n.kernel.ipvs.VirtualService(key)
 	isOther := func(b model.Backend) bool { return b.Weight > 0 && !slices.Contains(n.addresses, b.Addr.Addr()) }
-	return exists && n.isLocal(key.Addr) && (server.Scheduler.Slots() > 0 || !slices.ContainsFunc(server.Backends, isOther))
+	hasVIP := func(b model.DSRBackend) bool { return b.Addr == key.Addr }
+	if !exists || !n.isLocal(key.Addr) && !slices.ContainsFunc(n.kernel.addresses.DSRBackends(), hasVIP) {
+		return false
+	}
+	return server.Scheduler.Slots() > 0 || !slices.ContainsFunc(server.Backends, isOther)
 }
 
 // firstNodePort is the beginning of Kubernetes' default range.

@@ -2,6 +2,7 @@ package datapath
 
 import (
 	"cmp"
+	"net/netip"
 	"slices"
 
 	"github.com/fairlead/fairlead/pkg/model"
@@ -21,7 +22,8 @@ func (s *applyStep) addDSRAddresses() {
 	}
 	have := s.dsrAddresses
 	want := slices.DeleteFunc(s.want.VIPs.DSRBackends(), func(b model.DSRBackend) bool { return s.tableContent.VIPs.Find(b.Addr) == nil })
-	if len(want) > 0 && !slices.Equal(have, want) {
+	had := model.SetOf(have)
+	if slices.ContainsFunc(want, func(b model.DSRBackend) bool { return !had[b] }) {
 		s.setDSRAddresses(slices.Concat(have, want))
 	}
 }
@@ -38,9 +40,27 @@ func (s *applyStep) syncDSRAddresses() {
 			want = append(want, backend)
 		}
 	}
+	want = s.withRoutedDSRBackends(want)
 	if s.cacheValidity[LayerAddresses] != cacheValid || !slices.Equal(s.dsrAddresses, want) {
 		s.setDSRAddresses(want)
 	}
+}
+
+// withRoutedDSRBackends adds the VIPs that this node serves for BGP, and of which it is a DSR backend. Their routed addresses
+// expire without a speaker, while the other announcers go on forwarding packets to this node.
+func (s *applyStep) withRoutedDSRBackends(backends []model.DSRBackend) []model.DSRBackend {
+	has := model.SetOf(model.Map(backends, func(b model.DSRBackend) netip.Addr { return b.Addr }))
+	routed, _ := s.currentRoutedVIPs()
+	for _, addr := range routed {
+		vip := s.want.VIPs.Find(addr)
+		if vip == nil || !vip.HasOwnDSRBackend {
+			continue
+		}
+		if !has[addr] && !model.Binds(s.want.Bindings, addr) {
+			backends = append(backends, model.DSRBackend{Frontend: model.Frontend{Addr: addr}})
+		}
+	}
+	return backends
 }
 
 // keepsDSRUntilBound reports whether a VIP must stay on the dummy device for DSR although the plan no longer puts it there.
@@ -52,7 +72,7 @@ func (s *applyStep) keepsDSRUntilBound(backend model.DSRBackend) bool {
 	if vip == nil || !vip.HasOwnDSRBackend || len(vip.DSRBackends) > 0 {
 		return false
 	}
-	return !model.Binds(s.outcome.Bound, vip.Addr) && !model.Has(s.outcome.Routed, vip.Addr)
+	return !model.Binds(s.outcome.Bound, vip.Addr)
 }
 
 func (s *applyStep) setDSRAddresses(backends []model.DSRBackend) {
