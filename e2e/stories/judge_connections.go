@@ -76,7 +76,8 @@ func (s serviceView) keepsConnections(backend string) bool {
 	}
 	hasRun := func(node string) bool { return !s.oneCause || !s.nodes[node].wasDown }
 	if isPod := strings.Contains(backend, "-"); !isPod {
-		if !isNode(backend) && s.poolSettings["healthCheck.lastResort"] != "" {
+		isStatic := s.hasSetting("backend", "backends.kind", "Static")
+		if !isNode(backend) && !isStatic && s.poolSettings["healthCheck.lastResort"] != "" {
 			return s.oneCause && s.poolSettings["drainSeconds"] == "" // it drains when the other backends recover
 		}
 		return s.oneCause && (!isNode(backend) || hasRun(backend))

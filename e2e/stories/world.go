@@ -219,7 +219,11 @@ func (s serviceView) usesDSR() bool {
 func (s serviceView) limitsAnnouncers() bool {
 	return s.poolSettings["maxAnnouncers"] != "" || slices.ContainsFunc(s.servicesSharingVIP(), func(o serviceView) bool {
 		isSticky := o.settings["sessionAffinity"] != "" && o.forwarding() == ""
-		return isSticky && !o.isLocal() && !o.hasEgress()
+		hasAggregate := o.poolSettings["aggregate.ipv4Length"]+o.poolSettings["aggregate.ipv6Length"] != ""
+		hasPods := !o.hasSetting("backend", "backends.kind", "Nodes", "NodePort", "Static")
+		followsPods := o.isLocal() || o.hasEgress()
+		isExempt := hasAggregate || followsPods || o.usesRelay()
+		return isSticky && hasPods && !isExempt
 	})
 }
 
