@@ -66,7 +66,8 @@ func (s *applyStep) withRoutedDSRBackends(backends []model.DSRBackend) []model.D
 // keepsDSRUntilBound reports whether a VIP must stay on the dummy device for DSR although the plan no longer puts it there.
 // That is the case if this node is to hold the VIP or announce it by BGP, but has not bound the VIP yet, for example
 // because this Apply ran out of time for IPVS changes. The previous holder still forwards packets to this node. Without
-// the address, the node would send them back, and they would circle until their TTL expires.
+// the address, the node would send them back, and they would circle until their TTL expires. A VIP that the node serves only
+// for BGP is never bound, so its address stays (see withRoutedDSRBackends).
 func (s *applyStep) keepsDSRUntilBound(backend model.DSRBackend) bool {
 	vip := s.want.VIPs.Find(backend.Addr)
 	if vip == nil || !vip.HasOwnDSRBackend || len(vip.DSRBackends) > 0 {
